@@ -79,6 +79,7 @@ nav:
       - docs/how-it-works/zones.md
       - docs/how-it-works/launches.md
       - docs/how-it-works/renewal.md
+      - docs/how-it-works/disruptions.md
       - docs/how-it-works/control-planes.md
       - docs/how-it-works/protected-control-planes.md
       - docs/how-it-works/restoring.md

@@ -52,6 +52,9 @@ SETTINGS = (
     _setting("DEFRAGMENT", "", "free space in etcd: yes or no; without it, in created clusters"),
     _setting("JOIN_DEADLINE_S", "480", "how long a new machine may take until it is Ready"),
     _setting(
+        "RENEW_DRAIN_FIRST", "no", "yes lets a renewal drain a worker whose PDB allows no eviction"
+    ),
+    _setting(
         "RENEW_SETTLE_S", "300", "how long a new control plane serves before the next renewal"
     ),
     _setting("LAUNCH_SUSPENDED_S", "3600", "how long launches are suspended after three failures"),

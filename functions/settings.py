@@ -265,6 +265,9 @@ class Settings:
             custom_limits=reader.words("REGROW_LIMITS_CHANGED"),
             policy=Policy(
                 join_deadline=reader.seconds("REGROW_JOIN_DEADLINE_S", 480, 30, 7200),
+                renew_drains_first=(
+                    reader.choice("REGROW_RENEW_DRAIN_FIRST", _Switch.NO) is _Switch.YES
+                ),
                 renew_settle=reader.seconds("REGROW_RENEW_SETTLE_S", 300, 0, 3600),
                 drain=_drain_policy(reader),
                 rebalance=reader.choice("REGROW_REBALANCE", Rebalance.CORDON),

@@ -53,12 +53,13 @@ from functions.reconcile.cluster_snapshot import (
     read_cluster,
     with_memory,
 )
-from functions.reconcile.decision import Decision, apply_guards, decide
+from functions.reconcile.decision import Decision, apply_guards, decide, pass_gate
 from functions.reconcile.guards import Refusal
 from functions.reconcile.observe import read_facts, readiness
 from functions.reconcile.plan import Plan
 from functions.reconcile.planner import make_plan
 from functions.reconcile.ports import Ports
+from functions.reconcile.shared_reads import share_reads
 from functions.renewal.requests import current_renewals
 from functions.settings import Settings
 from functions.sweep.sweep import LAST_SWEEP
@@ -185,6 +186,7 @@ def explain_cluster(ports: Ports, settings: Settings, *, now: datetime) -> Overv
     last_sweep = read_or_unknown(lambda: ports.store.flag_set_at(LAST_SWEEP, now=now))
     lost_since = read_or_unknown(lambda: ports.store.flag_set_at(LOST_SINCE, now=now))
     decisions = []
+    shared = share_reads(ports, ())
     for facts in all_facts:
         if blocker:
             verdict = Verdict(VerdictKind.UNDECIDED, blocker)
@@ -192,7 +194,8 @@ def explain_cluster(ports: Ports, settings: Settings, *, now: datetime) -> Overv
         elif view and facts.instance_id in control_plane_ids:
             decisions.append(_decide_control_plane(facts, view, ports, settings))
         else:
-            decisions.append(_decide_worker(facts, ports, settings))
+            decision = _decide_worker(facts, ports, settings)
+            decisions.append(pass_gate(decision, lambda: cluster, shared, settings.policy))
     last_passes = {}
     waiting = [
         number
@@ -330,7 +333,7 @@ def _facts(
 
 
 def _is_drained(verdict: Verdict, facts: Facts) -> bool:
-    return verdict.kind is VerdictKind.LEAVING or facts.draining_for_reboot_since is not None
+    return verdict.kind is VerdictKind.LEAVING or facts.is_drained_in_service
 
 
 def _decide_worker(facts: Facts, ports: Ports, settings: Settings) -> Decision:

@@ -11,7 +11,7 @@ from functions.domain.outdated import Outdated, outdated_machines
 from functions.domain.renewal import Renewal, Stage
 from functions.domain.resources import Group, Instance, InstanceId
 from functions.reconcile.ports import Ports
-from functions.renewal.renewal_texts import renewal_failed
+from functions.renewal.renewal_texts import renewal_ended
 
 OutdatedMachines = Mapping[InstanceId, Outdated | Unknown]
 """The machines that are outdated, or may be."""
@@ -36,7 +36,7 @@ def failure_findings(
     by_name = {group.name: group for group in groups}
     for renewal in () if isinstance(renewals, Unknown) else renewals:
         group = by_name.get(renewal.group)
-        if group is None or renewal.stage is not Stage.FAILED:
+        if group is None or not (renewal.stage is Stage.FAILED or renewal.is_refused):
             continue
         if renewal.attempt or any(member.id in outdated for member in group.members):
-            yield Finding(renewal_failed(renewal))
+            yield Finding(renewal_ended(renewal))

@@ -14,14 +14,22 @@ from functions.control_planes.observe_etcd import probe_without_kubernetes
 from functions.domain.alert_texts import sentence
 from functions.domain.assess import missing_readiness
 from functions.domain.ending import Hold, Needed
-from functions.domain.facts import ManagedGroups
+from functions.domain.facts import ManagedGroups, Unknown
+from functions.domain.gate import Disruption, Purpose, Question
 from functions.domain.policy import Mode
 from functions.domain.resources import Group, InstanceId, Role
 from functions.domain.restrictions import NEEDED_TO_REPLACE, Restrictions
-from functions.errors import RefusedError
+from functions.errors import ConfigurationError, RefusedError, RetryableError
 from functions.reconcile.cluster_snapshot import read_cluster
 from functions.reconcile.observe import read_facts, readiness
+from functions.reconcile.observe_workloads import read_gate
 from functions.settings import Settings
+
+_CONSEQUENCES = {
+    Question.ONLY_WORKER: " These pods wait for its replacement.",
+    Question.DATA: " That data is lost with it.",
+    Question.ZONE: " These pods wait for a worker there, and Auto Scaling may launch it elsewhere.",
+}
 
 
 def start_drill(
@@ -103,19 +111,19 @@ def replace_machine(
 def _risk(
     machine: InstanceId, group: Group, admin: AdminPorts, settings: Settings, now: datetime
 ) -> dict[str, str]:
-    """Return what the end of a worker may cost its pods. The operator decides about it."""
-    if group.role is not Role.WORKER:
-        return {}
-    cluster = read_cluster(admin.ports, settings.cluster, now=now)
-    if cluster.read_error:
-        return {"risk": f"Regrow cannot tell where its pods would go: {cluster.read_error}."}
-    needed = cluster.workers.ending_blocker(machine, successor=None)
-    if needed is None:
-        return {}
-    wait = "These pods wait for its replacement"
-    if cluster.nodes[machine].has_volumes_attached and len(group.zones) > 1:
-        wait += ", which Auto Scaling may launch in another zone than their volumes"
-    return {"risk": f"Note that {needed.reason}. {wait}."}
+    """Return what the gate says about the termination. The operator decides about it."""
+    try:
+        cluster = read_cluster(admin.ports, settings.cluster, now=now)
+        asked = Disruption(Purpose.COMMAND, machine, cluster.nodes.get(machine), group, now)
+        restrictions = Restrictions(settings.cluster, settings.policy, cluster.groups, (), now)
+        gate = read_gate([asked], restrictions, cluster, admin.ports)
+    except (RetryableError, ConfigurationError) as error:
+        return {"risk": f"Regrow cannot tell where its pods would go: {error}."}
+    denials = gate.objections(asked)
+    notes = [f"Note that {one.reason}.{_CONSEQUENCES.get(one.question, '')}" for one in denials]
+    if isinstance(gate.workloads, Unknown):
+        notes.append(f"Regrow cannot tell where its pods would go: {gate.workloads.reason}.")
+    return {"risk": " ".join(notes)} if notes else {}
 
 
 def needed_by_etcd(

@@ -31,6 +31,7 @@ from functions.domain.pod_marks import MARK_REASON, QUICK_ANNOTATION
 from functions.domain.printable import printable
 from functions.domain.resources import (
     CORDONED_ANNOTATION,
+    DO_NOT_EVICT_ANNOTATION,
     DRAINING_ANNOTATION,
     EXCLUDED_ANNOTATION,
     EXCLUDED_LABEL,
@@ -47,10 +48,10 @@ from functions.domain.resources import (
     Node,
     Pod,
     Taint,
-    Toleration,
 )
 from functions.domain.silent_hosts import KUBELET_PORT, PROBE_TIMEOUT_S, Probe
 from functions.domain.timestamps import parse_timestamp
+from functions.domain.volumes import Volume
 from functions.errors import ConflictError
 from functions.reconcile.ports import BlockedPod
 
@@ -71,7 +72,7 @@ _STATIC_PODS = "tier=control-plane"
 _ETCD_URL_ANNOTATION = "kubeadm.kubernetes.io/etcd.advertise-client-urls"
 _OPT_OUTS = (
     ("cluster-autoscaler.kubernetes.io/safe-to-evict", "false"),
-    ("regrow.dev/do-not-evict", "true"),
+    (DO_NOT_EVICT_ANNOTATION, "true"),
 )
 # In bytes. The API accepts notes of less than 1 kB (events.k8s.io/v1, Event).
 _LONGEST_NOTE = 1023
@@ -149,23 +150,21 @@ class KubernetesClient:
     def exhausted_budgets(self) -> Mapping[str, frozenset[str]]:
         return workloads.exhausted_budgets(self._api)
 
+    def volumes(self) -> tuple[Volume, ...] | None:
+        return workloads.volumes(self._api)
+
     def version(self) -> str:
         return self._api.version()
 
-    def pods_pending(self, *, since: datetime) -> int:
-        """Return how many pods have been pending since that time.
-
-        This counts only the first page, because a higher number would say nothing new.
-        """
+    def pending_pods(self) -> tuple[Pod, ...]:
+        """Return only the first page of them, because more would say nothing new."""
         pods = self._api.list(
             "list pending Pods",
             "CoreV1Api",
             "list_pod_for_all_namespaces",
             field_selector="status.phase=Pending",
         )
-        first_pods = islice(pods, _MAX_PENDING)
-        times = [pod["metadata"]["creationTimestamp"] for pod in first_pods]
-        return sum(datetime.fromisoformat(created_at) <= since for created_at in times)
+        return tuple(map(_pod, islice(pods, _MAX_PENDING)))
 
     def publish_metrics(self, figures: Mapping[str, float], *, at: datetime) -> None:
         """Write the figures of a sweep into a ConfigMap.
@@ -548,10 +547,7 @@ def _pod(raw: dict[str, Any]) -> Pod:
         created_at=parse_timestamp(metadata.get("creationTimestamp")),
         grace_period=timedelta(seconds=min(grace_s, _LONGEST_GRACE_S)),
         may_finish=spec.get("restartPolicy", "Always") != "Always",
-        tolerations=tuple(
-            Toleration(one.get("key", ""), one.get("effect", ""), one.get("tolerationSeconds"))
-            for one in spec.get("tolerations", [])
-        ),
+        tolerations=tuple(map(workloads.toleration, spec.get("tolerations", []))),
         is_replica=controller.get("kind") == "ReplicaSet",
         claims=tuple(
             f"{metadata['namespace']}/{volume['persistentVolumeClaim']['claimName']}"
@@ -565,6 +561,14 @@ def _pod(raw: dict[str, Any]) -> Pod:
         is_marked=pod_readiness.condition(raw, "Ready").get("reason") == MARK_REASON,
         containers_ready=pod_readiness.containers_ready(raw),
         resource_version=metadata.get("resourceVersion", ""),
+        selectors=workloads.selectors_of(spec),
+        # Kubernetes names such a claim after the pod and the volume ("Ephemeral Volumes").
+        ephemeral_claims=tuple(
+            f"{metadata['namespace']}/{metadata['name']}-{volume['name']}"
+            for volume in volumes
+            if "ephemeral" in volume
+        ),
+        is_scheduled="nodeName" in spec,
     )
 
 

@@ -1,4 +1,4 @@
-"""Kubernetes: which workload a pod belongs to, and which disruption budgets allow no eviction."""
+"""Kubernetes: what a pod belongs to, where it and its volumes may run, and its PDBs."""
 
 from __future__ import annotations
 
@@ -7,7 +7,11 @@ from functools import cache
 from typing import Any
 
 from functions.clients.evictions import list_budgets, selects
-from functions.clients.kubernetes_api import KubernetesApi
+from functions.clients.kubernetes_api import ApiError, KubernetesApi
+from functions.domain.node_selectors import NodeSelector, Requirement
+from functions.domain.printable import printable
+from functions.domain.resources import Toleration
+from functions.domain.volumes import Volume
 
 FINISHED_PHASES = frozenset({"Succeeded", "Failed"})
 # Only these controllers are known to start an evicted pod again on another Node.
@@ -32,6 +36,54 @@ def workload_of(pod: dict[str, Any]) -> str | None:
     revision = labels.get("pod-template-hash") or labels.get("rollouts-pod-template-hash")
     name = controller.get("name", "")
     return f"{metadata['namespace']}/{name.removesuffix(f'-{revision}')}"
+
+
+def selectors_of(spec: dict[str, Any]) -> tuple[NodeSelector, ...]:
+    """Return the nodeSelector and the required node affinity of a pod, if it has them."""
+    labels, affinity = spec.get("nodeSelector"), spec.get("affinity", {}).get("nodeAffinity", {})
+    required = affinity.get("requiredDuringSchedulingIgnoredDuringExecution")
+    return (
+        *([NodeSelector.of_labels(labels)] if labels else ()),
+        *([_node_selector(required)] if required else ()),
+    )
+
+
+def _node_selector(raw: dict[str, Any]) -> NodeSelector:
+    return NodeSelector(
+        tuple(
+            tuple(
+                Requirement(one["key"], one["operator"], tuple(one.get("values", ())))
+                for one in (*term.get("matchExpressions", ()), *term.get("matchFields", ()))
+            )
+            for term in raw.get("nodeSelectorTerms") or ()
+        )
+    )
+
+
+def toleration(raw: dict[str, Any]) -> Toleration:
+    value = raw.get("value", "") if raw.get("operator", "Equal") == "Equal" else None
+    return Toleration(
+        raw.get("key", ""), raw.get("effect", ""), raw.get("tolerationSeconds"), value
+    )
+
+
+def volumes(api: KubernetesApi) -> tuple[Volume, ...] | None:
+    """Return the bound PersistentVolumes that have a node affinity, None if RBAC forbids that."""
+    listed = api.list("list PersistentVolumes", "CoreV1Api", "list_persistent_volume")
+    try:
+        return tuple(filter(None, map(_volume, listed)))
+    except ApiError as error:
+        if error.code == 403:
+            return None
+        raise
+
+
+def _volume(raw: dict[str, Any]) -> Volume | None:
+    claim, affinity = raw["spec"].get("claimRef"), raw["spec"].get("nodeAffinity", {})
+    if not claim or "required" not in affinity or raw.get("status", {}).get("phase") != "Bound":
+        return None
+    name = printable(f"{claim.get('namespace')}/{claim.get('name')}")
+    return Volume(name, _node_selector(affinity["required"]))
 
 
 def exhausted_budgets(api: KubernetesApi) -> Mapping[str, frozenset[str]]:

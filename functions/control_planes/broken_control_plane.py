@@ -15,8 +15,15 @@ from functions.domain.alert_texts import DAY
 from functions.domain.alerts import MUST_LAST, Finding
 from functions.domain.control_plane import ControlPlaneState
 from functions.domain.facts import Unknown, read_or_unknown
+from functions.domain.planned_reboots import PLANNED_WORK_ENDS_WITHIN
 from functions.domain.policy import Policy
-from functions.domain.repair_policy import RepairPolicy, RepairRecord, Symptom, repair_policy_of
+from functions.domain.repair_policy import (
+    MEMBER_DOWN,
+    RepairPolicy,
+    RepairRecord,
+    Symptom,
+    repair_policy_of,
+)
 from functions.domain.resources import Group, InstanceId, InstanceState
 from functions.reconcile.cluster_snapshot import ClusterSnapshot
 from functions.reconcile.execute import PassResult
@@ -78,7 +85,10 @@ def read_broken(
         return None
     key = broken.announcement_key(machine)
     sent_at = read_or_unknown(lambda: ports.store.flag_set_at(key, now=state.at))
-    due_at = (sent_at if isinstance(sent_at, datetime) else state.at) + wait
+    since = sent_at if isinstance(sent_at, datetime) else state.at
+    due_at, node = since + wait, cluster.nodes.get(machine)
+    if node and node.was_cordoned_by_others_before(state.at):
+        due_at = max(due_at, since + PLANNED_WORK_ENDS_WITHIN)
     if isinstance(may_replace, Unknown):
         if not isinstance(sent_at, datetime):
             return None
@@ -166,6 +176,6 @@ def plan_replacement(
         reason = f"{instance} will be replaced"
         snapshot = TakeSnapshot(executor, reason, overdue=True, wait_for_result=True)
         return Plan((snapshot, Requeue(LATER, f"{instance} is replaced after a snapshot")))
-    record = RepairRecord(instance, machine.group.name, state.at, condition=broken.MEMBER_DOWN)
+    record = RepairRecord(instance, machine.group.name, state.at, condition=MEMBER_DOWN)
     replacement = ReplaceInstance(record, "its etcd member does not answer")
     return Plan((replacement, Requeue(LATER, "Regrow waits for the result of replace")))

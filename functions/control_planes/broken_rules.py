@@ -14,11 +14,9 @@ from functions.domain.control_plane import ControlPlaneState
 from functions.domain.durations import duration_text
 from functions.domain.etcd import Etcd
 from functions.domain.printable import command_line
-from functions.domain.repair_policy import RepairAction, RepairRecord
+from functions.domain.repair_policy import MEMBER_DOWN, RepairAction, RepairRecord
 from functions.domain.resources import InstanceId
 
-MEMBER_DOWN = "EtcdMemberDown"
-"""The condition in the repair record of a machine that Regrow has replaced for this reason."""
 _DAY = timedelta(days=1)
 
 

@@ -23,7 +23,6 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable, Iterator
 from dataclasses import replace
 from datetime import datetime
-from functools import partial
 
 from functions.control_planes.api_targets import correct_api_targets, register_voters
 from functions.control_planes.broken_control_plane import announce, plan_replacement, read_broken
@@ -76,12 +75,17 @@ from functions.domain.resources import Group, GroupInstance, Instance, InstanceI
 from functions.errors import ConfigurationError, RetryableError
 from functions.reconcile.cluster_snapshot import (
     ClusterSnapshot,
-    cluster_health_of,
     control_planes,
     facts_of,
     read_cluster,
 )
-from functions.reconcile.decision import Decision, apply_guards, is_outdated_failure
+from functions.reconcile.decision import (
+    Decision,
+    apply_guards,
+    is_outdated_failure,
+    pass_gate,
+    with_cluster_health,
+)
 from functions.reconcile.execute import PassResult, execute
 from functions.reconcile.instance_pass import carry_out, retry
 from functions.reconcile.observe import read_facts
@@ -415,16 +419,9 @@ def decide_control_plane(
         voters = Voters(state.etcd, cluster.groups, instances.values())
         plan = without_loss(plan, facts.instance_id, voters)
     if plan.repair_action:
-        read_health = partial(
-            cluster_health_of,
-            cluster,
-            ports,
-            verdict.group,
-            settings.policy.limits,
-            now=facts.observed_at,
-        )
-        facts = replace(facts, cluster_health=read_or_unknown(read_health))
-    return apply_guards(facts, verdict, plan, settings)
+        facts = with_cluster_health(facts, verdict, lambda: cluster, ports, settings.policy)
+    decision = apply_guards(facts, verdict, plan, settings)
+    return pass_gate(decision, lambda: cluster, ports, settings.policy)
 
 
 def _quick_assessment(

@@ -427,12 +427,14 @@ def rebooting(
     return AlertMessage(key, f"Rebooting {instance}", text, DAY, about)
 
 
-def replacing(instance: InstanceId, group: str, reason: str, tried: Sequence[str]) -> AlertMessage:
+def replacing(
+    instance: InstanceId, group: str, reason: str, tried: Sequence[str], lost_data: str = ""
+) -> AlertMessage:
     """Return the alert that Regrow replaces an unhealthy machine after the steps in `tried`."""
     tried_steps = ", ".join(tried) or "nothing"
     text = (
         f"{instance} is unhealthy: {reason}. Tried before: {tried_steps}. Regrow asks Auto Scaling "
-        f"to terminate it and to launch a new one in {group}. {_NOTHING_TO_DO}"
+        f"to terminate it and to launch a new one in {group}. {lost_data or _NOTHING_TO_DO}"
     )
     about = AlertAttributes(AlertKind.WARNING, instance, group)
     key = f"replacing#{instance}"

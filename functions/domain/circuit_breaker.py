@@ -69,14 +69,13 @@ class Limits:
 class ClusterHealth:
     """The facts about other machines that can stop the repair of one machine.
 
-    `repair_records` has the records of all machines. `instance_refresh_running` and
-    `has_terminate_hook` are about the group of the one machine.
+    `repair_records` has the records of all machines. `instance_refresh_running` is about the group
+    of the one machine.
     """
 
     open_breakers: tuple[CircuitBreaker, ...] = ()
     repair_records: tuple[RepairRecord, ...] = ()
     instance_refresh_running: bool = False
-    has_terminate_hook: bool = True
 
 
 @dataclass(frozen=True)

@@ -421,6 +421,23 @@ class Facts:
         return membership is not None and membership[1].waits_in_hook(Transition.TERMINATING)
 
     @property
+    def is_drained_first(self) -> bool:
+        """Return whether a running renewal has cordoned this worker, which is still in service.
+
+        The renewal removes its taint when it stops, and that ends the drain.
+        """
+        node = self.node
+        if not isinstance(node, Node) or not node.outdated_taint or node.notice:
+            return False
+        in_service = self.membership is not None and self.membership[1].in_service
+        return in_service and node.unschedulable and self.draining_since is not None
+
+    @property
+    def is_drained_in_service(self) -> bool:
+        """Return whether Regrow drains it before a repair or a renewal, so that it may stay."""
+        return self.is_drained_first or self.draining_for_reboot_since is not None
+
+    @property
     def draining_for_reboot_since(self) -> datetime | None:
         if not isinstance(self.node, Node):
             return None

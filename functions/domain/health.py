@@ -15,7 +15,7 @@
   them stay after their cause has gone (node-problem-detector, issue 474). So they count only while
   they are repeated. After a repair, they count only if they were repeated since.
 - **A machine that Regrow has drained and rebooted** stays unhealthy until it is back. So does
-  a flapping machine during the drain for that reboot.
+  a flapping machine during the drain for its repair.
 
 Nothing counts from before the last start of the machine.
 """
@@ -29,12 +29,9 @@ from functions.domain.condition_rules import rule_for
 from functions.domain.facts import Absent, Facts, Unknown
 from functions.domain.leases import SILENT_AFTER
 from functions.domain.repair_policy import (
-    FORGET_ATTEMPTS_AFTER,
     ConditionRule,
     FailedStatusCheck,
     HealthProblem,
-    RepairAction,
-    RepairStep,
     Symptom,
 )
 from functions.domain.resources import AGENT_CONDITIONS, Condition, Instance, InstanceState, Node
@@ -80,14 +77,9 @@ def find_problem(facts: Facts) -> HealthProblem | None:
     The symptom is IMPAIRED if the kubelet is silent and a status check other than `ebs` fails.
     Every other problem has the symptom SILENT, even if the kubelet still responds.
     """
-    failure = (
-        _pending_reboot(facts)
-        or _silence(facts)
-        or _configured_conditions(facts)
-        or _drained_for_flapping(facts)
-    )
+    failure = _pending_reboot(facts) or _silence(facts) or _configured_conditions(facts)
     if failure is None:
-        return None
+        return _drained_for_flapping(facts)
     failed_checks = _failed_status_checks(facts)
     checks = tuple(
         f"EC2: its {failed.check} status check has failed since {_time(failed.since)}"
@@ -296,21 +288,18 @@ def _pending_reboot(facts: Facts) -> _KubeletFailure | None:
     return _KubeletFailure(record.since, (waits,), record.condition)
 
 
-def _drained_for_flapping(facts: Facts) -> _KubeletFailure | None:
-    """Return a failure during the first minutes of the drain of a flapping machine.
+def _drained_for_flapping(facts: Facts) -> HealthProblem | None:
+    """Return a problem while a flapping machine is drained, although it works at the moment.
 
-    Otherwise each short recovery would cancel the drain, and the reboot would never come.
+    Otherwise each short recovery would cancel the drain, and the repair would never come.
     """
     record = facts.repair_record
-    since = facts.draining_for_reboot_since
-    if not record or not record.flapping or not record.flapping.reboot_timeout or not since:
+    if not record or not record.flapping or not record.flapping.reboot_timeout:
         return None
-    if record.healthy_since or facts.observed_at - since >= FORGET_ATTEMPTS_AFTER:
+    if not facts.draining_for_reboot_since or not record.is_recent(facts.observed_at):
         return None
-    reboot = RepairStep(RepairAction.REBOOT, record.flapping.reboot_timeout)
-    rule = ConditionRule(timedelta(0), (reboot,))
-    evidence = ("it works at the moment, but is flapping",)
-    return _KubeletFailure(record.since, evidence, record.condition, rule=rule)
+    evidence = (f"it works at the moment, but {record.flapping}",)
+    return HealthProblem(Symptom.SILENT, record.since, evidence, works_now=True)
 
 
 def _last_lease_renewal(facts: Facts) -> datetime | None:

@@ -92,6 +92,8 @@ class Policy:
     frequent_snapshot_every: timedelta | None = None
     # A new control plane serves this long before the next one is renewed.
     renew_settle: timedelta = timedelta(minutes=5)
+    # A renewal drains a worker in service if a PDB on it allows no eviction.
+    renew_drains_first: bool = False
     protection: Protection = Protection.OFF
     renews_certificates: bool = True
     defragments: bool = True

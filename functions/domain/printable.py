@@ -7,6 +7,7 @@ import shlex
 from collections.abc import Iterable
 
 EXCERPT_LENGTH = 80
+_LISTED = 3
 
 
 def printable(text: str) -> str:
@@ -47,3 +48,10 @@ def command_line(*words: str) -> str:
 
 def names(machines: Iterable[str]) -> str:
     return ", ".join(machines)
+
+
+def listed(texts: Iterable[str]) -> str:
+    """Return the first three in sorted order, and how many more there are."""
+    ordered = sorted(texts)
+    more = f" and {len(ordered) - _LISTED} more" if len(ordered) > _LISTED else ""
+    return ", ".join(ordered[:_LISTED]) + more

@@ -35,11 +35,12 @@ class Attempt:
     - `outdated_count`: how many machines were outdated at its start.
     - `previous_refresh`: the id of the group's latest refresh before it. StartInstanceRefresh has
       no client token, so only this shows whose refresh runs after a lost answer.
-    - `protected`: the workers that Regrow protects from scale-in: current ones, and the last
-      outdated one of a zone with volumes.
+    - `protected`: the workers that Regrow protects from scale-in: current ones, and outdated
+      ones that the gate has not permitted or that go later.
     - `launching`: the new machines that had not joined at the last pass.
     - `released`: new workers whose launch hook may be completed. Others wait since `held_since`.
     - `drained_at`: since when only the successors of evicted pods are missing.
+    - `drained_first`: the last worker that Regrow has begun to drain while it was in service.
     """
 
     started_at: datetime
@@ -54,6 +55,8 @@ class Attempt:
     held_since: datetime | None = None
     drained_at: datetime | None = None
     draining_count: int = 0
+    drained_first: InstanceId | None = None
+    drained_first_since: datetime | None = None
 
 
 @dataclass(frozen=True)
@@ -67,7 +70,8 @@ class Renewal:
     - `answered`: the time of the last request that a pass has applied.
     - `replaced_at`: since when the last new control plane serves.
     - `progress_at`: when a machine last left, or it last waited for a pause or another renewal.
-    - `details`: further lines about a failure. `is_unreported` holds until its alert is sent.
+    - `details`: further lines about a failure or a refusal. `is_unreported` holds until its alert
+      is sent.
     """
 
     group: str
@@ -121,6 +125,14 @@ class Renewal:
         return replace(
             self.at_stage(Stage.FAILED, reason, now), details=details, is_unreported=True
         )
+
+    def refused(self, reason: str, now: datetime, details: str) -> Renewal:
+        """Return it stopped, because the gate keeps all machines that are still outdated."""
+        return replace(self.failed(reason, now, details), stage=Stage.STOPPED)
+
+    @property
+    def is_refused(self) -> bool:
+        return self.stage is Stage.STOPPED and bool(self.details)
 
 
 @dataclass(frozen=True)

@@ -40,6 +40,8 @@ FORGET_RULE_ATTEMPTS_AFTER = timedelta(days=1)
 # So many failures in a row cause the alert about flapping, and so many may cause a repair.
 ALERT_AT_FAILURES = 3
 REPAIR_AT_FAILURES = 4
+MEMBER_DOWN = "EtcdMemberDown"
+"""The condition in the repair record of a control plane that is replaced for its etcd member."""
 _SECONDS = re.compile(r"[0-9]{1,5}")
 REPAIR_STEPS_FORMAT = (
     "steps in the order 'restart=90 reboot=420 replace', with waits of 5 to 86400 s, or 'none'"
@@ -88,7 +90,8 @@ class HealthProblem:
     """The current problem of a machine: its kind, since when, and the facts with their sources.
 
     `condition` is the type of the condition by which the Node itself reports the problem. It is
-    empty if the kubelet is silent. `rule` is the group's rule for that condition.
+    empty if the kubelet is silent. `rule` is the group's rule for that condition. With `works_now`,
+    the only problem is that the machine is flapping.
     """
 
     symptom: Symptom
@@ -98,6 +101,11 @@ class HealthProblem:
     runtime_failed: bool = False
     condition: str = ""
     rule: ConditionRule | None = None
+    works_now: bool = False
+
+    @property
+    def kubelet_answers(self) -> bool:
+        return self.works_now or bool(self.condition)
 
     def __str__(self) -> str:
         return "; ".join(self.evidence)
@@ -123,12 +131,15 @@ class PendingReboot:
 class Flapping:
     """Failures in a row without a repair step. The first one began at `since`.
 
-    `reboot_timeout` is set once Regrow drains the machine for a reboot because of them.
+    `reboot_timeout` is set once a reboot is due because of them, or a replacement if it `replaces`.
+    After a drain that was blocked, the next one is `postponed_until` then.
     """
 
     since: datetime
     failures: int
     reboot_timeout: timedelta | None = None
+    replaces: bool = False
+    postponed_until: datetime | None = None
 
     def __str__(self) -> str:
         return f"it has failed {self.failures} times since {self.since:%FT%TZ}"

@@ -13,6 +13,7 @@ from datetime import datetime, timedelta
 from enum import Enum
 from typing import NewType
 
+from functions.domain.node_selectors import NodeSelector
 from functions.domain.notice import Cause, Notice
 from functions.domain.timestamps import parse_timestamp
 
@@ -56,6 +57,7 @@ NO_SCALE_DOWN_ANNOTATION = "cluster-autoscaler.kubernetes.io/scale-down-disabled
 # Regrow has set that annotation, because the Node waits for a renewal.
 HELD_ANNOTATION = "regrow.dev/held-for-renewal"
 SCALE_DOWN_ANNOTATIONS = (NO_SCALE_DOWN_ANNOTATION, HELD_ANNOTATION)
+DO_NOT_EVICT_ANNOTATION = "regrow.dev/do-not-evict"
 # AWS's cloud controller deletes the Node of a terminated instance. This keeps the Node for Regrow.
 VOLUMES_FINALIZER = "regrow.dev/detach-volumes"
 
@@ -481,15 +483,21 @@ class Taint:
 
 @dataclass(frozen=True)
 class Toleration:
-    """A toleration of a pod, without its value. An empty field matches every taint."""
+    """A toleration of a pod. An empty key or effect matches every taint."""
 
     key: str
     effect: str = ""
     # None means for ever.
     seconds: int | None = None
+    # None means any value.
+    value: str | None = None
 
     def may_match(self, taint: Taint) -> bool:
+        """Return whether it matches the taint, whatever their values are."""
         return self.key in ("", taint.key) and self.effect in ("", taint.effect)
+
+    def matches(self, taint: Taint) -> bool:
+        return self.may_match(taint) and self.value in (None, taint.value or "")
 
 
 @dataclass(frozen=True)
@@ -581,6 +589,16 @@ class Node:
         return next((taint for taint in self.taints if taint.key == OUTDATED_TAINT), None)
 
     @property
+    def opt_out_annotation(self) -> str | None:
+        """Return the annotation by which the operator keeps the Node, with its value."""
+        keys = {DO_NOT_EVICT_ANNOTATION, NO_SCALE_DOWN_ANNOTATION}
+        if HELD_ANNOTATION in self.annotations:
+            keys.remove(NO_SCALE_DOWN_ANNOTATION)
+        return min(
+            (f"{key}=true" for key in keys if self.annotations.get(key) == "true"), default=None
+        )
+
+    @property
     def instance(self) -> InstanceId | None:
         """Return the instance that the Node names: in its name, or else in its providerID.
 
@@ -624,7 +642,7 @@ class Node:
         if not self.unschedulable or CORDONED_ANNOTATION not in self.annotations:
             return False
         cordoned_at = parse_timestamp(self.annotations[CORDONED_ANNOTATION])
-        tainted_at = self._unschedulable_since
+        tainted_at = self.unschedulable_since
         if cordoned_at is None or tainted_at is None:
             return True
         return tainted_at - cordoned_at <= _TAINTED_WITHIN
@@ -636,10 +654,10 @@ class Node:
         """
         if not self.unschedulable or self.cordoned_by_regrow:
             return False
-        return self._unschedulable_since is None or self._unschedulable_since <= at
+        return self.unschedulable_since is None or self.unschedulable_since <= at
 
     @property
-    def _unschedulable_since(self) -> datetime | None:
+    def unschedulable_since(self) -> datetime | None:
         taints = [taint for taint in self.taints if taint.key == UNSCHEDULABLE_TAINT]
         return parse_timestamp(taints[0].time_added) if taints else None
 
@@ -739,6 +757,16 @@ class Pod:
     # Its containers and its readiness gates are ready.
     containers_ready: bool = field(default=False, compare=False)
     resource_version: str = field(default="", compare=False)
+    # Its nodeSelector and its required node affinity. A Node must match each.
+    selectors: tuple[NodeSelector, ...] = ()
+    # The claims of its generic ephemeral volumes, which are deleted with the pod.
+    ephemeral_claims: tuple[str, ...] = ()
+    is_scheduled: bool = field(default=True, compare=False)
+
+    @property
+    def is_pinned(self) -> bool:
+        """Return whether it asks for its Node by name, so that no other Node can run it."""
+        return any(selector.names_one_node for selector in self.selectors)
 
     def may_run_on(self, node: Node) -> bool:
         """Return False if a cordon or a lasting taint keeps the pod away from the Node."""

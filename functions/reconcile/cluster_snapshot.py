@@ -23,7 +23,6 @@ from functions.domain.circuit_breaker import (
     Limits,
     find_open_breakers,
 )
-from functions.domain.ending_workers import Workers
 from functions.domain.etcd import ETCD, StaticPod
 from functions.domain.facts import (
     Absent,
@@ -42,6 +41,7 @@ from functions.domain.join_records import Invitation, JoinRecord
 from functions.domain.node_matching import match_nodes
 from functions.domain.notice import Cause, Notice, ScheduledEvent
 from functions.domain.pause_settings import pauses_of
+from functions.domain.placement import Workers
 from functions.domain.policy import Policy
 from functions.domain.repair_policy import FailedStatusCheck, RepairRecord, rebooting
 from functions.domain.resources import (
@@ -110,6 +110,8 @@ class ClusterSnapshot:
     static_pods: tuple[StaticPod, ...] | Unknown = ()
     # The health of each machine that should be in service.
     instance_health: tuple[InstanceHealth, ...] = ()
+    # Every Node, whoever manages it.
+    all_nodes: tuple[Node, ...] = ()
     # Names of Nodes that are not Ready and belong to no known machine.
     nodes_without_machine: tuple[str, ...] = ()
     # Nodes of all control planes, whoever manages them.
@@ -150,7 +152,13 @@ class ClusterSnapshot:
             if not self.nodes[machine].control_plane and machine not in leaving
         }
         zones = {machine: node.zone for machine, node in self.open_unmanaged.items()}
-        return Workers({**self.open_unmanaged, **nodes}, {**zones, **self.joined_zones})
+        gone = {
+            node.name
+            for machine, node in self.nodes.items()
+            if machine in leaving or machine not in self.joined_zones
+        }
+        staying = tuple(node for node in self.all_nodes if node.name not in gone)
+        return Workers({**self.open_unmanaged, **nodes}, {**zones, **self.joined_zones}, staying)
 
     @cached_property
     def rebooting(self) -> frozenset[InstanceId]:
@@ -309,6 +317,7 @@ def read_cluster(ports: Ports, cluster: str, *, now: datetime) -> ClusterSnapsho
         groups=groups,
         instances={instance.id: instance for instance in every_instance},
         nodes=matched,
+        all_nodes=every_node,
         nodes_without_machine=tuple(node.name for node in unmatched if not node.ready),
         unreadable_nodes=tuple(
             node for node in unmatched if node.provider_id and not node.instance
@@ -507,17 +516,6 @@ def _instance_health(facts: Facts, group: Group, member: GroupInstance) -> Insta
     )
 
 
-def read_cluster_health(
-    ports: Ports, cluster: str, group: Group | None, limits: Limits, *, now: datetime
-) -> ClusterHealth:
-    """Read all machines, and return what their state means for the repair of one machine.
-
-    Raises RetryableError if not all of them can be read.
-    """
-    snapshot = read_cluster(ports, cluster, now=now)
-    return cluster_health_of(snapshot, ports, group, limits, now=now)
-
-
 def cluster_health_of(
     cluster: ClusterSnapshot, ports: Ports, group: Group | None, limits: Limits, *, now: datetime
 ) -> ClusterHealth:
@@ -540,7 +538,6 @@ def cluster_health_of(
         open_breakers=(*cluster.zone_breakers(now), *opened, *cluster.breakers),
         repair_records=tuple(cluster.repair_records.values()),
         instance_refresh_running=refreshing,
-        has_terminate_hook=group is None or has_terminate_hook(group, ports),
     )
 
 

@@ -5,24 +5,35 @@ A dry run uses only this module, so it neither acts nor records.
 
 from __future__ import annotations
 
+from collections.abc import Callable
 from dataclasses import dataclass, replace
 from datetime import datetime
+from functools import cache, partial
 
 from functions.domain.assess import Verdict, VerdictKind, assess
-from functions.domain.facts import Facts, read_or_unknown
+from functions.domain.facts import Facts, Unknown, read_or_unknown
+from functions.domain.gate import Denial, Permit, Purpose, Question
 from functions.domain.interruptions import effective_notice
 from functions.domain.outdated import Outdated, why_outdated
 from functions.domain.pod_marks import MARKS_ANNOTATION
 from functions.domain.policy import Policy
 from functions.domain.requests import ReconcileRequest
-from functions.domain.resources import Instance, Node
+from functions.domain.resources import Instance, Node, Role
+from functions.domain.restrictions import Restrictions
 from functions.errors import ConfigurationError, RetryableError
-from functions.reconcile.cluster_snapshot import read_cluster_health
+from functions.reconcile.cluster_snapshot import (
+    ClusterSnapshot,
+    cluster_health_of,
+    read_cluster,
+)
+from functions.reconcile.disruptions import disruption_of
 from functions.reconcile.guards import Refusal, guard
 from functions.reconcile.observe import read_facts
+from functions.reconcile.observe_workloads import read_gate
 from functions.reconcile.plan import Plan
 from functions.reconcile.planner import make_plan
 from functions.reconcile.plans.marks import is_silent_by_probes, markable_pods
+from functions.reconcile.plans.reboot import begin_drain
 from functions.reconcile.ports import Ports
 from functions.settings import Settings
 
@@ -31,13 +42,15 @@ from functions.settings import Settings
 class Decision:
     """The decision of a pass about a machine, with the facts behind it.
 
-    `plan` is what the verdict requires. It is carried out only if `refusal` is None.
+    `plan` is what the verdict requires. It is carried out only if `refusal` is None. A reboot or
+    a replacement also needs the `permit` of the gate.
     """
 
     facts: Facts
     verdict: Verdict
     plan: Plan
     refusal: Refusal | None
+    permit: Permit | None = None
 
     @property
     def may_act(self) -> bool:
@@ -50,7 +63,7 @@ def decide(
 ) -> Decision:
     """Decide what to do about a machine, without doing it.
 
-    The state of the whole cluster is read only if the plan has a repair, because that is expensive.
+    The whole cluster is read only for a repair or a disruption, because that is expensive.
     """
     read = read_facts(request.instance, settings.cluster, ports, now=now, notice=request.notice)
     facts = replace(read, notice=effective_notice(read, settings.policy))
@@ -60,13 +73,52 @@ def decide(
     if is_outdated_failure(plan, verdict, facts, ports):
         facts = replace(facts, is_outdated=True)
         plan = make_plan(verdict, facts, settings.policy)
+    cluster = cache(partial(read_cluster, ports, settings.cluster, now=now))
     if plan.repair_action:
-        limits = settings.policy.limits
-        health = read_or_unknown(
-            lambda: read_cluster_health(ports, settings.cluster, verdict.group, limits, now=now)
-        )
-        facts = replace(facts, cluster_health=health)
-    return apply_guards(facts, verdict, plan, settings)
+        facts = with_cluster_health(facts, verdict, cluster, ports, settings.policy)
+    return pass_gate(apply_guards(facts, verdict, plan, settings), cluster, ports, settings.policy)
+
+
+def with_cluster_health(
+    facts: Facts,
+    verdict: Verdict,
+    cluster: Callable[[], ClusterSnapshot],
+    ports: Ports,
+    policy: Policy,
+) -> Facts:
+    """Add what the other machines mean for a repair of this one."""
+    now = facts.observed_at
+    health = read_or_unknown(
+        lambda: cluster_health_of(cluster(), ports, verdict.group, policy.limits, now=now)
+    )
+    return replace(facts, cluster_health=health)
+
+
+def pass_gate(
+    decision: Decision, cluster: Callable[[], ClusterSnapshot], ports: Ports, policy: Policy
+) -> Decision:
+    """Ask the gate about the plan's reboot or termination, unless a guard has refused the plan.
+
+    A PDB may open only when its Node is cordoned. So a worker that it keeps from being replaced
+    for a Node condition is drained first.
+    """
+    facts, verdict = decision.facts, decision.verdict
+    asked = None if decision.refusal else disruption_of(decision.plan, verdict, facts)
+    if asked is None:
+        return decision
+    restrictions = Restrictions.of_machine(facts, policy)
+    gate = read_or_unknown(lambda: read_gate([asked], restrictions, cluster(), ports))
+    if isinstance(gate, Unknown):
+        reason = f"the state of the other machines is unknown ({gate.reason})"
+        refusal = Refusal(reason, None, "all of them can be read", is_transient=True)
+        return replace(decision, refusal=refusal)
+    answer = gate.ask(asked)
+    if not isinstance(answer, Denial):
+        return replace(decision, permit=answer)
+    drains_first = asked.purpose is Purpose.NODE_CONDITION and asked.group.role is Role.WORKER
+    if answer.question is Question.BUDGETS and drains_first and asked.node:
+        return replace(decision, plan=Plan(begin_drain(asked.node, verdict.reason, replaces=True)))
+    return replace(decision, refusal=Refusal.of_gate(answer, asked, facts))
 
 
 def _add_marks(facts: Facts, ports: Ports, policy: Policy) -> Facts:

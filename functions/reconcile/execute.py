@@ -8,6 +8,7 @@ from datetime import datetime, timedelta
 from typing import assert_never
 
 from functions.domain.facts import Facts
+from functions.domain.gate import Permit
 from functions.domain.resources import Node
 from functions.errors import ConfigurationError, RefusedError, RetryableError
 from functions.reconcile.plan import (
@@ -115,12 +116,14 @@ def execute(
     settings: Settings,
     clock: Callable[[], datetime],
     *,
+    permit: Permit | None = None,
     last_begin: datetime | None = None,
 ) -> PassResult:
     """Run the steps in order until one must wait or fails.
 
     A failed call ends the pass, never the case. The next pass reads everything again. A step that
     has changed nothing is left out of `PassResult.completed`. No step begins after `last_begin`.
+    A reboot or a replacement is refused without the gate's `permit`.
     """
     done: list[CompletedStep] = []
     for step in plan.steps:
@@ -129,7 +132,7 @@ def execute(
         if last_begin and clock() > last_begin:
             return PassResult(tuple(done), IMMEDIATELY, f"no time is left for {step.NAME}")
         try:
-            outcome = _run_step(step, facts, ports, settings, clock())
+            outcome = _run_step(step, facts, permit, ports, settings, clock())
         except RefusedError as error:
             # If the repair of an unhealthy machine is refused, wait for the sweep. Each pass for a
             # repair reads the whole cluster, which is expensive.
@@ -148,7 +151,7 @@ def execute(
 
 
 def _run_step(
-    step: Step, facts: Facts, ports: Ports, settings: Settings, at: datetime
+    step: Step, facts: Facts, permit: Permit | None, ports: Ports, settings: Settings, at: datetime
 ) -> MustWait | Unchanged | None:
     """Run one step at the time `at`. The result says how the plan goes on:
 
@@ -258,9 +261,9 @@ def _run_step(
         case RestartService():
             repair.restart(step, ports, at=at)
         case RebootInstance():
-            repair.reboot(step, facts, ports, settings, at=at)
+            repair.reboot(step, _required(permit), facts, ports, settings, at=at)
         case ReplaceInstance():
-            return repair.replace(step, facts, ports, settings, at=at)
+            return repair.replace(step, _required(permit), facts, ports, settings, at=at)
         case AlertUnrepairable():
             return repair.alert_unrepairable(step, ports, at=at)
         case Requeue():
@@ -268,6 +271,12 @@ def _run_step(
         case _:
             assert_never(step)
     return None
+
+
+def _required(permit: Permit | None) -> Permit:
+    if permit is None:
+        raise RefusedError("the gate has not permitted it")
+    return permit
 
 
 def _was_created_again(facts: Facts) -> bool:

@@ -13,6 +13,7 @@ from functions.domain.alerts import AlertMessage, NodeEvent
 from functions.domain.assess import Verdict, VerdictKind, claimed_roles
 from functions.domain.circuit_breaker import LEASES_SCOPE, ClusterHealth
 from functions.domain.facts import Facts, ManagedGroups, StoredState, Unknown
+from functions.domain.gate import Denial, Disruption, Purpose, Question
 from functions.domain.interruptions import early_drain_blocker
 from functions.domain.policy import Mode, Policy
 from functions.domain.repair_policy import (
@@ -42,7 +43,8 @@ class Refusal:
     The next pass comes after `requeue_after`. None leaves that to the sweep. `shared_cause` is set
     if other machines wait for the same thing. An `is_transient` refusal causes an alert only if it
     lasts. `observed` means that Regrow only observes the group. Without `needs_alert`, the alert
-    about the machine's zone stands for it.
+    about the machine's zone stands for it. `denial` is set if the gate has refused. `problem`
+    says why Regrow should act, if the verdict does not.
     """
 
     reason: str
@@ -52,6 +54,8 @@ class Refusal:
     is_transient: bool = False
     observed: bool = False
     needs_alert: bool = True
+    denial: Denial | None = None
+    problem: str = ""
 
     @classmethod
     def of(cls, restriction: Restriction) -> Refusal:
@@ -60,12 +64,36 @@ class Refusal:
             restriction.reason, None, restriction.continues_when, observed=restriction.is_observed
         )
 
+    @classmethod
+    def of_gate(cls, denial: Denial, asked: Disruption, facts: Facts) -> Refusal:
+        """The pods of a flapping machine need a moment to be Ready, and until then close a PDB."""
+        flapping = facts.repair_record.flapping if facts.repair_record else None
+        problems = {
+            Purpose.FLAPPING: str(flapping),
+            Purpose.BROKEN_CONTROL_PLANE: "its etcd member does not answer",
+            Purpose.WITHDRAWAL: "its renewal has ended, so its group does not need it",
+        }
+        return cls(
+            denial.reason,
+            None,
+            denial.continues_when,
+            is_transient=denial.question in (Question.READ, Question.BUDGETS),
+            denial=denial,
+            problem=problems.get(asked.purpose, ""),
+        )
+
     def alert(self, machine: InstanceId, verdict: Verdict) -> AlertMessage:
+        problem = self.problem or verdict.reason
+        denial = self.denial
+        needs_person = denial and denial.question in (Question.DATA, Question.ONLY_WORKER)
+        if denial and needs_person and verdict.kind is not VerdictKind.JOINING:
+            return denial.as_manual_repair(machine, problem)
+        is_healthy = verdict.kind is VerdictKind.HEALTHY
         return action_postponed(
             machine,
             verdict.group.name if verdict.group else "",
-            verdict.kind.name.lower(),
-            verdict.reason,
+            "unhealthy" if self.problem and is_healthy else verdict.kind.name.lower(),
+            problem,
             self.reason,
             self.continues_when,
             self.shared_cause,
@@ -269,11 +297,13 @@ def _flapping_blocker(
 ) -> Refusal | None:
     """Machines that flap in turn open no circuit breaker, but probably share a cause too."""
     group, problem, record = verdict.group, verdict.problem, facts.repair_record
-    if not group or not problem or problem.symptom is Symptom.IMPAIRED:
+    if not group or not record or not record.flapping:
         return None
-    wait = repair_policy_of(group, policy.repair).with_rule(problem.rule).silent_after
-    if not record or not record.flapping or facts.observed_at >= began_at(problem, record) + wait:
-        return None
+    if problem:
+        wait = repair_policy_of(group, policy.repair).with_rule(problem.rule).silent_after
+        has_lasted = facts.observed_at >= began_at(problem, record) + wait
+        if has_lasted or problem.symptom is Symptom.IMPAIRED or problem.works_now:
+            return None
     flapping = sum(
         bool(one.flapping and group.member(one.instance) and one.is_recent(facts.observed_at))
         for one in health.repair_records
@@ -289,12 +319,10 @@ def _replacement_blocker(
 ) -> Refusal | None:
     """Return why a group must not replace one of its machines now, None if it may.
 
-    These things block a replacement:
+    The gate has the rules about the machine itself. These are about its group:
 
-    - No group lists the machine, or the group has suspended a process that is needed.
+    - No group lists the machine.
     - An instance refresh of the group is running.
-    - The kubelet answers, but no hook would hold the machine for a drain.
-    - The machine is a worker that is protected from scale-in.
     - The group has reached its limit of replacements within an hour.
     - The group would lack more machines than its limit allows.
     """
@@ -302,19 +330,8 @@ def _replacement_blocker(
     member = verdict.member
     if group is None or member is None:
         return Refusal("no group lists it, so nothing would replace it", None, "a group lists it")
-    if restriction := Restrictions.of_machine(facts, policy).on(group, facts.instance_id):
-        return Refusal.of(restriction)
     if health.instance_refresh_running:
         return Refusal(f"an instance refresh of {group.name} is running", None, "the refresh ends")
-    if verdict.problem and verdict.problem.condition and not health.has_terminate_hook:
-        reason = f"{group.name} lacks Regrow's terminate hook, so nothing would drain the machine"
-        return Refusal(reason, None, "the hook is back; `regrow status` has the command for that")
-    if member.scale_in_protected and group.role is Role.WORKER:
-        return Refusal(
-            "it is protected from scale-in",
-            None,
-            "you remove the protection, or terminate it",
-        )
     others = (record for record in health.repair_records if record.instance != facts.instance_id)
     replaced = [
         record.instance

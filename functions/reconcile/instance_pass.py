@@ -119,7 +119,7 @@ def carry_out(
     facts = decision.facts
     refusal = decision.refusal
     if refusal is None:
-        return execute(decision.plan, facts, ports, settings, clock)
+        return execute(decision.plan, facts, ports, settings, clock, permit=decision.permit)
     if refusal.observed:
         closing = (CloseCase(facts.instance_id, refusal.reason),) if facts.case else ()
         closed = execute(Plan(closing), facts, ports, settings, clock)

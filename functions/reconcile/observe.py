@@ -25,7 +25,6 @@ from functions.domain.facts import (
 from functions.domain.health import find_problem
 from functions.domain.interruptions import (
     open_unmanaged_nodes,
-    workers_in_service,
     workers_that_can_take_pods,
 )
 from functions.domain.leases import SILENT_AFTER, unreachable_key
@@ -167,7 +166,7 @@ def _add_workload(facts: Facts, ports: Ports, pool: Executor) -> Facts:
     attachments = facts.attachments
     has_ended = _has_ended(facts)
     # Before the drain has begun, the pods do not matter. The next pass reads them.
-    is_drained = facts.draining_for_reboot_since or (
+    is_drained = facts.is_drained_in_service or (
         (_may_be_leaving(facts) or facts.renewal) and facts.draining_since
     )
     if isinstance(facts.node, Node) and (has_ended or is_drained):
@@ -218,14 +217,14 @@ def _add_health(facts: Facts, ports: Ports) -> Facts:
     - The readiness of all Nodes matters if a case waits for a group that may be complete.
     """
     machine = facts.instance_id
-    if problem := find_problem(facts):
+    if find_problem(facts):
         failed = read_or_unknown(lambda: ports.ec2.failed_status_checks((machine,)))
         checks = failed if isinstance(failed, Unknown) else failed.get(machine, ())
         facts = replace(facts, failed_status_checks=checks)
     if _has_upcoming_maintenance(facts) or _rebalance_depends_on_others(facts):
         other_workers = read_or_unknown(lambda: _other_workers(facts, ports))
         facts = replace(facts, other_workers=other_workers)
-    if _no_worker_will_come(facts) or (problem and problem.condition and _is_only_worker(facts)):
+    if _no_worker_will_come(facts):
         nodes = read_or_unknown(ports.kubernetes.nodes)
         facts = replace(facts, remaining_nodes=nodes)
     if _group_may_be_complete(facts):
@@ -509,11 +508,6 @@ def _no_worker_will_come(facts: Facts) -> bool:
     return facts.membership[1].terminating and has_waited and not is_wanted
 
 
-def _is_only_worker(facts: Facts) -> bool:
-    groups = () if isinstance(facts.fleet, Unknown) else facts.fleet.groups
-    return workers_in_service(groups) == {facts.instance_id}
-
-
 def _group_may_be_complete(facts: Facts) -> bool:
     """Return whether to check that all Nodes of the group are Ready.
 
@@ -557,7 +551,7 @@ def _targets(facts: Facts, ports: Ports) -> tuple[Target, ...]:
     For a machine that stays, or whose group has no load balancers, this makes no call and returns
     nothing.
     """
-    if not facts.membership or not (_may_be_leaving(facts) or facts.draining_for_reboot_since):
+    if not facts.membership or not (_may_be_leaving(facts) or facts.is_drained_in_service):
         return ()
     group, _ = facts.membership
     if not group.load_balancers:

@@ -27,6 +27,7 @@ from functions.reconcile.notify import (
     notify_if_lasting,
     notify_or_raise,
 )
+from functions.reconcile.observe_workloads import note_if_unread
 from functions.reconcile.observing import is_trouble, record_observation
 from functions.reconcile.plan import STEP_WORDS, DeletePods, OpenCase
 from functions.reconcile.ports import Ports
@@ -176,6 +177,8 @@ def _record(
             now=decision.facts.observed_at,
             within=ANNOTATION_PAUSE_KEPT,
         )
+    if refusal and refusal.denial:
+        note_if_unread(request.instance, refusal.denial, ports, now=now)
     if verdict.has_conflicting_data:
         message = alert_texts.conflicting_data(request.instance, group, verdict.reason)
         notify_or_raise(ports, message, now=now)

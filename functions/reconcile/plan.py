@@ -75,7 +75,7 @@ class Cordon(_Step):
 
     If it `starts_drain`, the Node also gets the start time. Load balancers that Kubernetes
     controllers manage no longer use it then. `before_reboot` means that the drain is the first
-    part of a repair, so it needs a slot for repairs.
+    part of a repair, so it needs a slot for repairs. That repair is a replacement if it `replaces`.
     """
 
     NAME = "Cordon"
@@ -88,6 +88,8 @@ class Cordon(_Step):
     notice: Notice | None = None
     starts_drain: bool = True
     before_reboot: bool = False
+    replaces: bool = False
+    for_flapping: bool = False
 
     def node_event(self) -> NodeEvent:
         return NodeEvent("Draining" if self.starts_drain else "Cordoned", self.reason)
@@ -978,10 +980,10 @@ class Plan:
             match step:
                 case RestartService():
                     return RepairAction.RESTART
+                case ReplaceInstance() | Cordon(replaces=True):
+                    return RepairAction.REPLACE
                 case RebootInstance() | Cordon(before_reboot=True):
                     return RepairAction.REBOOT
-                case ReplaceInstance():
-                    return RepairAction.REPLACE
         return None
 
     @property

@@ -35,7 +35,9 @@ from functions.reconcile.plan import (
     Step,
 )
 from functions.reconcile.plans.dead import plan_worker_cleanup
+from functions.reconcile.plans.drain_first import plan_drain_first
 from functions.reconcile.plans.extra_worker import in_renewal
+from functions.reconcile.plans.flapping import plan_flapping_repair
 from functions.reconcile.plans.hooks import heartbeats
 from functions.reconcile.plans.joining import (
     SERVING_CERTIFICATE_WITHIN,
@@ -75,7 +77,7 @@ def make_plan(verdict: Verdict, facts: Facts, policy: Policy) -> Plan:
         case VerdictKind.UNHEALTHY:
             steps = plan_move(verdict, facts, policy) or plan_repair(verdict, facts, policy)
         case VerdictKind.HEALTHY:
-            steps = (*plan_recovery(facts), *_plan_recovered(verdict, facts))
+            steps = (*plan_recovery(facts), *_plan_healthy(verdict, facts, policy))
         case VerdictKind.UNMANAGED:
             steps = (CloseCase(facts.instance_id, verdict.reason),) if facts.case else ()
     return Plan((*_revoke_token(verdict, facts), *with_marks(steps, verdict, facts, policy)))
@@ -179,6 +181,16 @@ def _may_be_stale(node: Node, facts: Facts) -> bool:
     now = facts.observed_at
     marks = (node.draining_since(now), node.fenced_since(now))
     return any(since and now - since < _READS_LAG for since in marks)
+
+
+def _plan_healthy(verdict: Verdict, facts: Facts, policy: Policy) -> tuple[Step, ...]:
+    """Drain a healthy machine for a renewal or for flapping, or else put it back into service."""
+    if facts.is_drained_first:
+        return plan_drain_first(verdict, facts, policy.drain)
+    if recovered := _plan_recovered(verdict, facts):
+        return recovered
+    # The recovery is recorded first, because a refusal of the repair would stop that too.
+    return () if plan_recovery(facts) else plan_flapping_repair(verdict, facts, policy)
 
 
 def _plan_recovered(verdict: Verdict, facts: Facts) -> tuple[Step, ...]:

@@ -62,6 +62,7 @@ from functions.domain.resources import (
 from functions.domain.restore import Action, MachineState, OldImage, Restore, RestoreRequest
 from functions.domain.silent_hosts import PROBE_TIMEOUT_S, Host, Probe
 from functions.domain.upkeep import Report, Task, Upkeep
+from functions.domain.volumes import Volume
 from functions.domain.zones import ZonalShift, ZoneRecord
 
 
@@ -326,8 +327,11 @@ class Kubernetes(Protocol):
     def version(self) -> str:
         """Return the version of the API server, such as v1.36.3."""
 
-    def pods_pending(self, *, since: datetime) -> int:
-        """Return how many of the first 500 pending pods have been pending since then."""
+    def volumes(self) -> tuple[Volume, ...] | None:
+        """Return the bound PersistentVolumes with a node affinity, None without the permission."""
+
+    def pending_pods(self) -> tuple[Pod, ...]:
+        """Return the first 500 pods whose phase is Pending."""
 
     def publish_metrics(self, figures: Mapping[str, float], *, at: datetime) -> None:
         """Write the figures of a sweep to the cluster. They replace those of the last sweep."""

@@ -30,7 +30,10 @@ def share_reads(ports: Ports, machines: Sequence[InstanceId]) -> Ports:
         autoscaling=cast(
             AutoScaling, _Shared(ports.autoscaling, "groups", "own_hooks", "is_refreshing")
         ),
-        kubernetes=cast(Kubernetes, _Shared(ports.kubernetes, "nodes", "lease_renewals")),
+        kubernetes=cast(
+            Kubernetes,
+            _Shared(ports.kubernetes, "nodes", "lease_renewals", "volumes", "exhausted_budgets"),
+        ),
         store=cast(Table, _SharedTable(ports.store, machines)),
     )
 

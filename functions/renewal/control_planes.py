@@ -13,10 +13,13 @@ from functions.domain.control_plane import ControlPlaneState
 from functions.domain.ending import Hold, Voters
 from functions.domain.etcd import Etcd
 from functions.domain.facts import Unknown
+from functions.domain.gate import Denial, Permit
+from functions.domain.printable import listed
 from functions.domain.renewal import Attempt, Renewal, Stage
 from functions.reconcile.plan import LATER
-from functions.renewal import rules
+from functions.renewal import refusals, rules
 from functions.renewal.facts import Move, RenewalFacts
+from functions.renewal.renewal_texts import pods_pinned
 from functions.renewal.successors import wait_for_pods
 
 
@@ -33,11 +36,19 @@ def start(renewal: Renewal, facts: RenewalFacts, state: ControlPlaneState) -> Mo
         return problem
     members = state.member_by_instance
     outdated = facts.outdated(renewal)
-    machine = min(outdated, key=lambda one: (members[one].is_leader, one))
+    answers = refusals.answers(renewal, facts).values()
+    denials = [one for one in answers if isinstance(one, Denial)]
+    permits = [one for one in answers if isinstance(one, Permit)]
+    if not permits or refusals.passing(denials):
+        return refusals.after_refusal(denials, renewal, facts)
+    permit = min(
+        permits, key=lambda one: (members[one.machine].is_leader, refusals.rank(one), one.machine)
+    )
+    machine = permit.machine
     groups = {group.name for group in rules.groups_of_control_planes(facts.cluster)}
     waiting = [other.group for other in facts.others if other.is_open and other.group in groups]
     if members[machine].is_leader and waiting:
-        return f"{machine} leads etcd, so the renewal of {rules.listed(waiting)} comes first"
+        return f"{machine} leads etcd, so the renewal of {listed(waiting)} comes first"
     voters = Voters(state.etcd, facts.cluster.groups, facts.cluster.instances.values())
     if needed := voters.ending_blocker(machine, Hold.of(facts.group, facts.hooks, facts.policy)):
         # All control planes are healthy, so no wait would change this.
@@ -45,7 +56,10 @@ def start(renewal: Renewal, facts: RenewalFacts, state: ControlPlaneState) -> Mo
     attempt = Attempt(facts.now, len(outdated), control_plane=machine)
     running = renewal.at_stage(Stage.RUNNING, f"Regrow replaces {machine}", facts.now)
     taint = rules.missing_taints((machine,), renewal, facts)
-    return Move(replace(running, attempt=attempt), LATER, taint=taint, terminate=machine)
+    alert = pods_pinned(permit, renewal.group)
+    return Move(
+        replace(running, attempt=attempt), LATER, taint=taint, alert=alert, terminate=permit
+    )
 
 
 def _problem(facts: RenewalFacts, state: ControlPlaneState) -> str | None:

@@ -7,7 +7,9 @@ from dataclasses import dataclass, field
 from datetime import datetime, timedelta
 from functools import cached_property
 
+from functions.domain.alerts import AlertMessage
 from functions.domain.facts import Pause, Unknown
+from functions.domain.gate import Gate, Permit
 from functions.domain.lifecycle_hooks import LifecycleHook
 from functions.domain.outdated import Launches, Outdated, outdated_machines
 from functions.domain.policy import Policy
@@ -27,6 +29,7 @@ class RenewalFacts:
     - `budgets`: the Nodes of each disruption budget that allows no eviction.
     - `evicted`: what this attempt has evicted and not yet seen Ready again.
     - `pods`: those in the namespaces of `evicted`.
+    - `gate`: it knows the workloads of the `candidates`, and is read only when one may go.
     """
 
     group: Group
@@ -43,6 +46,8 @@ class RenewalFacts:
     budgets: Mapping[str, frozenset[str]] = field(default_factory=dict)
     evicted: tuple[Evicted, ...] = ()
     pods: tuple[Pod, ...] = ()
+    gate: Gate | None = None
+    candidates: tuple[InstanceId, ...] = ()
 
     @cached_property
     def tags(self) -> RenewalTags:
@@ -104,9 +109,13 @@ class Move:
     protect: tuple[InstanceId, ...] = ()
     forbid_scale_down: tuple[Node, ...] = ()
     starts_refresh: bool = False
-    terminate: InstanceId | None = None
+    alert: AlertMessage | None = None
+    cordon: Node | None = None
+    terminate: Permit | None = None
     forget_evicted: tuple[InstanceId, ...] = ()
     # These machines get a pass now, because their launch hooks depend on the record.
     wake: tuple[InstanceId, ...] = ()
     # The record to store after the calls have succeeded.
     then: Renewal | None = None
+    # Instead of a move: decide again with the gate, because these new workers could be released.
+    asks_gate_for: tuple[InstanceId, ...] = ()

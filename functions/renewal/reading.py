@@ -5,11 +5,17 @@ from __future__ import annotations
 from dataclasses import replace
 
 from functions.domain.facts import Unknown
+from functions.domain.gate import Gate
 from functions.domain.image_versions import version_skew
-from functions.domain.renewal import Attempt
+from functions.domain.renewal import Attempt, Renewal
+from functions.domain.resources import InstanceId, Role, Transition
+from functions.domain.workloads import Workloads
 from functions.errors import RetryableError
+from functions.reconcile.observe_workloads import read_workloads
 from functions.reconcile.ports import Ports
 from functions.renewal.facts import RenewalFacts
+from functions.renewal.next_workers import candidates
+from functions.renewal.refusals import disruptions
 
 
 def with_launches(facts: RenewalFacts, ports: Ports) -> RenewalFacts:
@@ -24,6 +30,25 @@ def with_launches(facts: RenewalFacts, ports: Ports) -> RenewalFacts:
 def with_hooks_and_budgets(facts: RenewalFacts, ports: Ports) -> RenewalFacts:
     hooks = ports.autoscaling.own_hooks(facts.group.name)
     return replace(facts, hooks=hooks, budgets=ports.kubernetes.exhausted_budgets())
+
+
+def with_gate(
+    facts: RenewalFacts, renewal: Renewal, ports: Ports, successors: tuple[InstanceId, ...] = ()
+) -> RenewalFacts:
+    """Add the workloads of the machines that may go next. The hooks and PDBs are read already.
+
+    Before a group of workers has launched a successor, only their local volumes matter.
+    """
+    cluster = facts.cluster
+    known = Workloads(cluster.workers, volumes=ports.kubernetes.volumes(), budgets=facts.budgets)
+    machines = candidates(renewal, facts, known, len(successors))
+    asked = disruptions(machines, renewal, facts, successors)
+    if facts.group.role is Role.WORKER and not successors:
+        asked = [one for one in asked if one.node and known.has_local_volumes(one.node)]
+    workloads = read_workloads(asked, cluster, ports, now=facts.now, known=known)
+    has_hook = any(hook.transition is Transition.TERMINATING for hook in facts.hooks)
+    gate = Gate(facts.restrictions, cluster.workers, workloads, has_hook)
+    return replace(facts, gate=gate, candidates=tuple(one.machine for one in asked))
 
 
 def with_failed_launches(facts: RenewalFacts, attempt: Attempt, ports: Ports) -> RenewalFacts:

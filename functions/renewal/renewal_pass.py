@@ -12,6 +12,7 @@ from datetime import datetime, timedelta
 
 from functions.control_planes.observe_etcd import control_plane_state, probe_for_explanation
 from functions.domain.facts import Unknown, read_or_unknown
+from functions.domain.printable import listed
 from functions.domain.renewal import REQUEST_VALID_FOR, Attempt, Renewal, Stage
 from functions.domain.requests import ALL_RENEWALS, QueuedRequest, ReconcileRequest
 from functions.domain.resources import RUNNING_STATES, Group, Role
@@ -23,7 +24,7 @@ from functions.reconcile.plan import LATER, SOON
 from functions.reconcile.ports import Ports
 from functions.renewal import control_planes, reading, rules, workers
 from functions.renewal.facts import Move, RenewalFacts
-from functions.renewal.renewal_texts import renewal_failed, renewal_keeps_failing, renewal_stalled
+from functions.renewal.renewal_texts import renewal_ended, renewal_keeps_failing, renewal_stalled
 from functions.renewal.requests import with_requests
 from functions.renewal.successors import wait_for_pods
 from functions.settings import Settings
@@ -129,7 +130,11 @@ class _Pass:
         renewal = rules.overdue(renewal, facts) or renewal
         self._save(renewal)
         if renewal.is_open and rules.is_stalled(renewal, facts):
-            notify(self.ports, renewal_stalled(renewal), now=self.now)
+            notify(
+                self.ports,
+                renewal_stalled(renewal, may_drain_first=rules.may_drain_first(facts)),
+                now=self.now,
+            )
         return renewal
 
     def _decide(self, renewal: Renewal, facts: RenewalFacts) -> Move:
@@ -169,14 +174,15 @@ class _Pass:
             return Move(failed)
         if refusal := reading.join_refusal(facts, ports):
             return Move(renewal.failed(f"a new machine could not join: {refusal}", self.now))
-        if budgets := rules.exhausted_budgets(facts.outdated(renewal), facts):
+        if budgets := rules.blocking_budgets(renewal, facts):
             return budgets
         latest = {
             one.name: ports.autoscaling.latest_refresh(one.name) for one in self.cluster.groups
         }
         refreshing = [name for name, one in latest.items() if one and one.is_active]
         if refreshing:
-            return f"an instance refresh of {rules.listed(refreshing)} is running"
+            return f"an instance refresh of {listed(refreshing)} is running"
+        facts = reading.with_gate(facts, renewal, ports)
         if group.role is Role.WORKER:
             return workers.start(renewal, facts, latest[group.name])
         probe = probe_for_explanation(self.cluster, ports)
@@ -201,7 +207,11 @@ class _Pass:
         attempt = replace(attempt, draining_count=len(facts.draining))
         renewal = replace(rules.counted(renewal, facts), attempt=attempt)
         decide = control_planes.go_on if attempt.control_plane else workers.go_on
-        return decide(renewal, attempt, reading.with_successors(facts, attempt, self.ports))
+        facts = reading.with_successors(facts, attempt, self.ports)
+        move = decide(renewal, attempt, facts)
+        if held := move.asks_gate_for:
+            return decide(renewal, attempt, reading.with_gate(facts, renewal, self.ports, held))
+        return move
 
     def _wind_down(self, renewal: Renewal, attempt: Attempt, facts: RenewalFacts) -> Move:
         if attempt.control_plane:
@@ -248,8 +258,12 @@ class _Pass:
             ports.kubernetes.forbid_scale_down(node, forbidden=True)
         if move.starts_refresh and move.renewal.attempt:
             self._start_refresh(move.renewal.attempt, facts)
+        if move.alert:
+            notify(ports, move.alert, now=self.now)
+        if move.cordon:
+            ports.kubernetes.cordon(move.cordon, None, drains=True, at=self.now)
         if move.terminate:
-            ports.autoscaling.terminate_for_replacement(move.terminate, name)
+            ports.autoscaling.terminate_for_replacement(move.terminate.machine, name)
         for machine in move.forget_evicted:
             ports.store.delete_evicted(machine)
         for machine in move.wake:
@@ -292,7 +306,7 @@ class _Pass:
         renewal = self.renewals.get(group)
         if renewal is None or not renewal.is_unreported:
             return
-        is_new = notify_or_raise(self.ports, renewal_failed(renewal), now=self.now)
+        is_new = notify_or_raise(self.ports, renewal_ended(renewal), now=self.now)
         if is_new or self.now - renewal.changed_at >= _ALERT_TRIED_FOR:
             self._save(replace(renewal, is_unreported=False))
 

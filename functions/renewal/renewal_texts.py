@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from datetime import timedelta
 
-from functions.domain.alert_texts import DAY, sentence
+from functions.domain.alert_texts import DAY, named, sentence
 from functions.domain.alerts import (
     CRITICAL,
     THE_CLUSTER,
@@ -13,8 +13,38 @@ from functions.domain.alerts import (
     AlertMessage,
     Recurrence,
 )
+from functions.domain.gate import Permit
 from functions.domain.printable import command_line
 from functions.domain.renewal import Renewal
+
+
+def renewal_ended(renewal: Renewal) -> AlertMessage:
+    """Return the alert about a renewal that has failed, or that the gate has stopped."""
+    if not renewal.is_refused:
+        return renewal_failed(renewal)
+    group = renewal.group
+    text = (
+        f"The renewal of {group} has stopped: {sentence(renewal.reason)}Regrow does not terminate "
+        f"such a machine, so it stays outdated.\n{renewal.details}\n"
+        f"After that, run: {command_line('regrow', 'renew', group)}"
+    )
+    about = AlertAttributes(AlertKind.REFUSED, group=group)
+    subject = f"Renewal of {group} keeps machines with local volumes"
+    return AlertMessage(f"renewal-refused#{group}", subject, text, DAY, about)
+
+
+def pods_pinned(permit: Permit, group: str) -> AlertMessage | None:
+    """Return the alert about pods that cannot follow a renewal, None if there are none."""
+    if not permit.pinned:
+        return None
+    text = (
+        f"A renewal replaces {permit.machine}. These pods ask for its Node by name, so they cannot "
+        f"start on another one:\n{named([str(pod) for pod in permit.pinned])}\n"
+        "Change their nodeSelector or node affinity."
+    )
+    about = AlertAttributes(machine=permit.machine, group=group)
+    subject = f"Pods are pinned to {permit.machine}, which is replaced"
+    return AlertMessage(f"pod-pinned#{permit.machine}", subject, text, DAY, about)
 
 
 def renewal_failed(renewal: Renewal) -> AlertMessage:
@@ -42,11 +72,16 @@ def renewal_keeps_failing(group: str, error: str) -> AlertMessage:
     return AlertMessage(key, subject, text, DAY, about, Recurrence(THE_CLUSTER))
 
 
-def renewal_stalled(renewal: Renewal) -> AlertMessage:
+def renewal_stalled(renewal: Renewal, *, may_drain_first: bool) -> AlertMessage:
     group = renewal.group
+    switch = (
+        "If a PDB opens only when its Node is cordoned, as with CloudNativePG or Longhorn, set "
+        "REGROW_RENEW_DRAIN_FIRST to yes.\n"
+    )
     text = (
         f"The renewal of {group} has replaced no machine since {renewal.waits_since:%F %TZ}: "
         f"{sentence(renewal.reason)}Regrow goes on when that changes, and gives up after a week.\n"
+        f"{switch if may_drain_first else ''}"
         f"To end it now, run: {command_line('regrow', 'renew', group, '--stop')}"
     )
     subject = f"Renewal of {group} does not advance"

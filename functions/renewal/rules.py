@@ -12,7 +12,7 @@ from functions.domain.facts import ManagedGroups, Unknown
 from functions.domain.lifecycle_hooks import longest_drain
 from functions.domain.outdated import Outdated, outdated_machines
 from functions.domain.policy import Mode
-from functions.domain.printable import command_line
+from functions.domain.printable import command_line, listed
 from functions.domain.renewal import Attempt, Renewal, Stage
 from functions.domain.resources import (
     HELD_ANNOTATION,
@@ -28,17 +28,12 @@ from functions.reconcile.plan import LATER, SOON
 from functions.renewal.facts import RenewalFacts
 from functions.renewal.requests import setup_problem
 
-_NAMED = 3
 _STALLED_AFTER = timedelta(hours=1)
 _WORKERS_WAIT = timedelta(days=7)
+# After a refusal, the next window looks for other outdated machines, but not on the same day.
+_REFUSED_FOR = timedelta(hours=20)
 # Each new start of the deadline is a write to the table.
 _TIMED_EVERY = timedelta(minutes=5)
-
-
-def listed(names: Iterable[str]) -> str:
-    ordered = sorted(names)
-    more = f" and {len(ordered) - _NAMED} more" if len(ordered) > _NAMED else ""
-    return ", ".join(ordered[:_NAMED]) + more
 
 
 def pace(renewal: Renewal, now: datetime, *, eager: bool = False) -> timedelta | None:
@@ -73,6 +68,8 @@ def open_in_window(last: Renewal | None, facts: RenewalFacts) -> Renewal | None:
 def _stays_ended(last: Renewal, facts: RenewalFacts) -> bool:
     if last.stage is not Stage.STOPPED:
         return last.stage is Stage.FAILED
+    if last.is_refused:
+        return facts.now - last.changed_at < _REFUSED_FOR
     changed_at = facts.tags.window.next_change(last.changed_at) if facts.tags.window else None
     return changed_at is None or facts.now < changed_at
 
@@ -292,6 +289,17 @@ def exhausted_budgets(machines: Iterable[InstanceId], facts: RenewalFacts) -> st
     nodes = {node.name for machine in machines if (node := facts.cluster.nodes.get(machine))}
     names = [name for name, covered in facts.budgets.items() if not covered.isdisjoint(nodes)]
     return f"the disruption budget {listed(names)} allows no eviction" if names else None
+
+
+def blocking_budgets(renewal: Renewal, facts: RenewalFacts) -> str | None:
+    """Return the PDBs that the whole group waits for, unless Regrow may drain past them."""
+    drains_first = facts.policy.renew_drains_first and facts.group.role is Role.WORKER
+    return None if drains_first else exhausted_budgets(facts.outdated(renewal), facts)
+
+
+def may_drain_first(facts: RenewalFacts) -> bool:
+    """Return whether REGROW_RENEW_DRAIN_FIRST would change how this group is renewed."""
+    return facts.group.role is Role.WORKER and not facts.policy.renew_drains_first
 
 
 def running_drains(facts: RenewalFacts) -> str | None:

@@ -7,10 +7,12 @@ from dataclasses import replace
 from datetime import timedelta
 
 from functions.domain.durations import duration_text
+from functions.domain.printable import listed
 from functions.domain.renewal import Attempt, Evicted, Renewal
 from functions.domain.resources import Pod
+from functions.domain.volumes import are_disposable
 from functions.renewal.facts import Move, RenewalFacts
-from functions.renewal.rules import listed, pace, running_drains
+from functions.renewal.rules import pace, running_drains
 
 READY_WITHIN = timedelta(minutes=10)
 # A pod's creationTimestamp has whole seconds, and comes from another clock.
@@ -21,20 +23,23 @@ def wait_for_pods(renewal: Renewal, attempt: Attempt, facts: RenewalFacts) -> Mo
     """Return the wait for a drain or for the successors of its pods. None if all are Ready.
 
     Successors are counted, because a quota or a webhook may refuse to create them. So a workload
-    that is scaled down at this moment stops the renewal too.
+    that is scaled down at this moment stops the renewal too. But a pod whose disposable volume is
+    gone starts only after the operator has deleted its claim, so that wait is no failure.
     """
     now = facts.now
-    missing = {name for evicted in facts.evicted for name in _missing(evicted, facts)}
+    missing = {name for evicted in facts.evicted for name in _missing(evicted, renewal, facts)}
     drains = running_drains(facts)
     if not drains and not missing:
         return None
     drained_at = None if drains else attempt.drained_at or now
-    late = missing if drained_at and now - drained_at >= READY_WITHIN else set()
+    is_disposable = are_disposable(facts.group)
+    is_late = drained_at and now - drained_at >= READY_WITHIN and not is_disposable
+    late = set(missing) if is_late else set()
     late |= {
         pod.workload
         for evicted in facts.evicted
         for pod in _successors(evicted, facts.pods)
-        if pod.workload in missing and not pod.ready
+        if pod.workload in missing and not pod.ready and not (is_disposable and pod.claims)
         if pod.workload and pod.created_at and now - pod.created_at >= READY_WITHIN
     }
     if late:
@@ -50,13 +55,21 @@ def wait_for_pods(renewal: Renewal, attempt: Attempt, facts: RenewalFacts) -> Mo
     return Move(waiting, pace(waiting, now, eager=not drains))
 
 
-def _missing(evicted: Evicted, facts: RenewalFacts) -> set[str]:
-    """Pods of later drains count too, so that one successor does not stand for two pods."""
+def _missing(evicted: Evicted, renewal: Renewal, facts: RenewalFacts) -> set[str]:
+    """Return the workloads that lack Ready successors.
+
+    Pods of later drains count too, so that one successor does not stand for two pods. A pod that is
+    pinned to its old Node never starts, which matters only if another machine would follow.
+    """
     needed: Counter[str] = Counter()
     for other in facts.evicted:
         if other.at >= evicted.at:
             needed.update(dict(other.counts))
-    ready = Counter(pod.workload for pod in _successors(evicted, facts.pods) if pod.ready)
+    ready = Counter(
+        pod.workload
+        for pod in _successors(evicted, facts.pods)
+        if pod.ready or (pod.is_pinned and not renewal.remaining)
+    )
     return {workload for workload, count in needed.items() if ready[workload] < count}
 
 

@@ -1,7 +1,7 @@
 """Renew a group of workers with an instance refresh, and set its pace by the launch hook. Pure.
 
 Auto Scaling terminates an old worker as soon as a new one is in service. So Regrow releases a new
-worker only when any old one that is not protected may leave.
+worker only when any old one that is not protected may leave; see `next_workers.py`.
 `plans/extra_worker.py` is the side of the new worker.
 """
 
@@ -13,14 +13,15 @@ from datetime import timedelta
 
 from functions.domain.durations import duration_text
 from functions.domain.facts import Phase
+from functions.domain.gate import Denial, Question
 from functions.domain.outdated import Outdated, OutdatedBy
-from functions.domain.printable import command_line
+from functions.domain.printable import command_line, listed
 from functions.domain.renewal import Attempt, Refresh, Renewal, Stage, refresh_preferences
 from functions.domain.resources import NO_SCALE_DOWN_ANNOTATION, InstanceId
 from functions.reconcile.plan import SOON
-from functions.renewal import rules
+from functions.renewal import next_workers, refusals, rules
 from functions.renewal.facts import Move, RenewalFacts
-from functions.renewal.successors import READY_WITHIN, wait_for_pods
+from functions.renewal.successors import wait_for_pods
 
 TAINTS_A_PASS = 100
 # This leaves the operator time to start the refresh, after the alert that the call keeps failing.
@@ -33,7 +34,15 @@ _LONGEST_HOLD = timedelta(minutes=90)
 
 
 def start(renewal: Renewal, facts: RenewalFacts, previous: Refresh | None) -> Move:
+    """Start an instance refresh that leaves out the workers which their local volumes keep."""
     outdated = facts.outdated(renewal)
+    kept = {
+        machine: answer
+        for machine, answer in refusals.answers(renewal, facts).items()
+        if isinstance(answer, Denial) and answer.question in (Question.DATA, Question.REPLICAS)
+    }
+    if len(kept) == len(outdated):
+        return refusals.after_refusal(kept.values(), renewal, facts)
     skips_matching = facts.launches.allows_skip_matching and all(
         isinstance(why, Outdated) and why.by is OutdatedBy.LAUNCH_TEMPLATE
         for why in outdated.values()
@@ -47,7 +56,7 @@ def start(renewal: Renewal, facts: RenewalFacts, previous: Refresh | None) -> Mo
         len(outdated),
         previous_refresh=previous.id if previous else "",
         skips_matching=skips_matching,
-        protected=() if skips_matching else current,
+        protected=(*(() if skips_matching else current), *kept),
     )
     running = renewal.at_stage(Stage.RUNNING, "Regrow starts an instance refresh", facts.now)
     return _prepare(replace(running, attempt=attempt), attempt, facts)
@@ -104,18 +113,22 @@ def go_on(renewal: Renewal, attempt: Attempt, facts: RenewalFacts) -> Move:
     if refresh.status not in ("Pending", "InProgress", "Successful"):
         reason = f"its instance refresh was ended outside Regrow: {refresh.status}"
         return Move(renewal.at_stage(Stage.STOPPED, reason, now))
-    if held_since and now - held_since >= _LONGEST_HOLD:
+    if failed := next_workers.overdue_drain(renewal, attempt, facts):
+        return Move(failed)
+    draining = next_workers.drained_first(renewal, facts)
+    if held_since and now - held_since >= _LONGEST_HOLD and not draining:
         return Move(renewal.at_stage(Stage.WAITING, renewal.reason, now))
     # A new worker is empty while it waits. Without it, the refresh would drain a busy one instead.
     nodes = (facts.cluster.nodes.get(one) for one in facts.pending if one not in attempt.released)
     empty = tuple(one for one in nodes if one and NO_SCALE_DOWN_ANNOTATION not in one.annotations)
-    if wait := wait_for_pods(renewal, attempt, facts):
+    if not draining and (wait := wait_for_pods(renewal, attempt, facts)):
         return replace(wait, forbid_scale_down=empty)
     attempt = replace(attempt, drained_at=None)
     renewal = replace(renewal, attempt=attempt)
     move = _release(renewal, attempt, facts) if refresh.is_active else _end(renewal, attempt, facts)
-    forgotten = tuple(evicted.instance for evicted in facts.evicted)
-    return replace(move, forget_evicted=forgotten, forbid_scale_down=() if move.wake else empty)
+    is_held = set(move.wake).isdisjoint(facts.pending)
+    forgotten = tuple(evicted.instance for evicted in facts.evicted if not draining)
+    return replace(move, forget_evicted=forgotten, forbid_scale_down=empty if is_held else ())
 
 
 def _end(renewal: Renewal, attempt: Attempt, facts: RenewalFacts) -> Move:
@@ -149,73 +162,35 @@ def _release(renewal: Renewal, attempt: Attempt, facts: RenewalFacts) -> Move:
             "Auto Scaling launches the next worker" if renewal.remaining else "the refresh ends"
         )
     elif joining:
-        reason = f"Regrow waits for the Node of {rules.listed(joining)}"
+        reason = f"Regrow waits for the Node of {listed(joining)}"
     elif cleaning:
-        reason = f"Regrow cleans up after {rules.listed(cleaning)}"
+        reason = f"Regrow cleans up after {listed(cleaning)}"
     else:
         groups = (group, *rules.groups_of_control_planes(cluster))
-        reason = rules.incomplete(cluster, groups) or rules.exhausted_budgets(
-            facts.outdated(renewal), facts
-        )
+        reason = rules.incomplete(cluster, groups) or rules.blocking_budgets(renewal, facts)
     if reason:
         waiting = renewal.waiting_for(reason, now)
         is_eager = not renewal.remaining or bool(held and not joining)
         return Move(waiting, rules.pace(waiting, now, eager=is_eager))
-    if move := _await_successors(held, renewal, facts) or _keep_zones(
+    return _await_successors(held, renewal, facts) or next_workers.release(
         held, renewal, attempt, facts
-    ):
-        return move
-    released = replace(renewal, attempt=replace(attempt, released=held, held_since=None))
-    return Move(
-        released.waiting_for(f"Regrow puts {rules.listed(held)} into service", now), SOON, wake=held
     )
 
 
 def _await_successors(
     held: tuple[InstanceId, ...], renewal: Renewal, facts: RenewalFacts
 ) -> Move | None:
-    """A driver may taint a new Node until it has started there."""
+    """Wait until the new workers accept pods, and fail if that takes too long."""
     now, outdated = facts.now, facts.outdated(renewal)
     blockers = (facts.cluster.workers.successor_blocker(one, outdated) for one in held)
     blocker = next(filter(None, blockers), None)
     if blocker is None:
         return None
     waiting = renewal.waiting_for(f"the new machine {blocker.reason}", now)
-    if now - waiting.changed_at < READY_WITHIN:
+    if now - waiting.changed_at < refusals.FITS_WITHIN:
         return Move(waiting, rules.pace(waiting, now, eager=True))
-    reason = f"after {duration_text(READY_WITHIN)}, the new machine {blocker.reason}"
+    reason = f"after {duration_text(refusals.FITS_WITHIN)}, the new machine {blocker.reason}"
     return Move(renewal.failed(reason, now, blocker.advice))
-
-
-def _keep_zones(
-    held: tuple[InstanceId, ...], renewal: Renewal, attempt: Attempt, facts: RenewalFacts
-) -> Move | None:
-    """The refresh chooses the old workers itself. So protect those that must not end.
-
-    Return None if the protections are right, and enough other outdated workers are left.
-    """
-    outdated = facts.outdated(renewal)
-    needed = facts.cluster.workers.last_of_zones(outdated, at_once=len(held))
-    if needed and len(outdated) - len(needed) < len(held):
-        why = needed[min(needed)]
-        zones = {facts.cluster.zone_of(one) or "" for one in held}
-        reason = (
-            f"{why.reason}, and Auto Scaling has launched its successor in {rules.listed(zones)}"
-        )
-        enough = 2 * len(facts.group.zones)
-        advice = f"{why.advice} Or give this group {enough} workers while it is renewed."
-        return Move(renewal.failed(reason, facts.now, advice))
-    protected = {one.id for one in facts.group.members if one.scale_in_protected}
-    own = outdated.keys() & attempt.protected
-    if protect := tuple(sorted(needed.keys() - protected)):
-        listed = tuple(dict.fromkeys((*attempt.protected, *protect)))
-        stored = replace(renewal, attempt=replace(attempt, protected=listed))
-        return Move(stored, SOON, protect=protect)
-    if unprotect := tuple(sorted((own & protected) - needed.keys())):
-        left = tuple(machine for machine in attempt.protected if machine not in unprotect)
-        done = replace(renewal, attempt=replace(attempt, protected=left))
-        return Move(renewal, SOON, unprotect=unprotect, then=done)
-    return None
 
 
 def wind_down(renewal: Renewal, attempt: Attempt, facts: RenewalFacts) -> Move:
@@ -237,4 +212,9 @@ def wind_down(renewal: Renewal, attempt: Attempt, facts: RenewalFacts) -> Move:
     # The extra workers of somebody else's refresh are not Regrow's to withdraw.
     if protected or may_appear or (refresh if is_active else extra):
         return Move(renewal, again)
+    # With the taint of the next attempt, the drain of this worker would go on.
+    drained = next_workers.drained_first(renewal, facts) if may_undo else None
+    node = facts.cluster.nodes.get(drained) if drained else None
+    if drained and node and node.ready and node.draining_since(facts.now):
+        return Move(renewal, again, wake=(drained,))
     return Move(replace(renewal, attempt=None))

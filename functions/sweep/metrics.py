@@ -9,16 +9,19 @@ from collections.abc import Mapping
 from datetime import datetime, timedelta
 
 from functions.domain.facts import Unknown, read_or_unknown
-from functions.domain.resources import InstanceState
+from functions.domain.resources import InstanceState, Pod
+from functions.domain.stranded_volumes import PENDING_FOR
 from functions.reconcile.cluster_snapshot import ClusterSnapshot
 from functions.reconcile.ports import Ports
 
-# By then, a pod runs even if a new machine had to be launched for it.
-_PENDING_FOR = timedelta(minutes=10)
-
 
 def publish_metrics(
-    cluster: ClusterSnapshot, ports: Ports, *, now: datetime, in_cluster: bool = True
+    cluster: ClusterSnapshot,
+    pending: tuple[Pod, ...] | Unknown,
+    ports: Ports,
+    *,
+    now: datetime,
+    in_cluster: bool = True,
 ) -> None:
     """Send the figures to CloudWatch, and to the cluster for Prometheus.
 
@@ -27,13 +30,9 @@ def publish_metrics(
     A figure that could not be read is not sent. Its alarm then has the state INSUFFICIENT_DATA.
     """
     figures = dict(cluster_metrics(cluster, now))
-    if not cluster.kubernetes_unreadable:
-        since = now - _PENDING_FOR
-        pending = read_or_unknown(lambda: ports.kubernetes.pods_pending(since=since))
-        if isinstance(pending, Unknown):
-            ports.log.info("pods_unread", reason=pending.reason)
-        else:
-            figures["PodsPending"] = pending
+    if not isinstance(pending, Unknown):
+        waits = (now - (pod.created_at or now) for pod in pending)
+        figures["PodsPending"] = sum(wait >= PENDING_FOR for wait in waits)
     lifetime_left = read_or_unknown(lambda: ports.kubernetes.credentials_lifetime_left(now=now))
     if lifetime_left is not None and not isinstance(lifetime_left, Unknown):
         figures["IdentityLeftPercent"] = round(100 * lifetime_left)

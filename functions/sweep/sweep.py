@@ -58,6 +58,7 @@ from functions.sweep.restore_check import check_restore
 from functions.sweep.snapshot_check import check_frequent_snapshots, check_snapshot
 from functions.sweep.sweep_rules import SweepResult, find_work
 from functions.sweep.upkeep_check import check_upkeep
+from functions.sweep.volume_check import check_volumes, read_pending_pods
 from functions.sweep.zone_check import check_zones
 
 # The next sweep starts after 60 s, so this one must end before.
@@ -150,6 +151,9 @@ def run_sweep(ports: Ports, settings: Settings, *, now: datetime) -> SweepResult
         ports.log.info("restore_unchecked", reason=failure.reason)
     if failure := read_or_unknown(partial(check_images, cluster, ports, settings, now=now)):
         ports.log.info("images_unchecked", reason=failure.reason)
+    pending = read_pending_pods(cluster, ports)
+    if failure := read_or_unknown(partial(check_volumes, cluster, pending, ports, now=now)):
+        ports.log.info("volumes_unread", reason=failure.reason)
     _check_groups(healed, ports, settings, now=now)
     send_pending_alerts(ports, now=now)
     ports.log.info(
@@ -163,7 +167,7 @@ def run_sweep(ports: Ports, settings: Settings, *, now: datetime) -> SweepResult
     )
     if found.stopped_reason:
         ports.log.count("sweep_held")
-    publish_metrics(cluster, ports, now=now, in_cluster=mode is not Mode.OBSERVE)
+    publish_metrics(cluster, pending, ports, now=now, in_cluster=mode is not Mode.OBSERVE)
     if found.stopped_reason:
         reason = explain_outage(cluster, ports, settings) or found.stopped_reason
         _alert_stopped(reason, found, ports, settings, now=now)

@@ -7,6 +7,7 @@ from dataclasses import dataclass, field
 from datetime import datetime
 from enum import Enum
 
+from functions.domain.gate import Denial, Disruption, Gate, Permit
 from functions.domain.leases import LateLease
 from functions.domain.resources import Group, GroupInstance, InstanceId, InstanceState, Role
 from functions.domain.restrictions import Restrictions
@@ -18,7 +19,7 @@ from functions.reconcile.cluster_snapshot import ClusterSnapshot
 class ZoneFacts:
     """`fails_checks` has only the machines whose status checks EC2 has reported in this pass.
 
-    `not_ready_seen` is as in `ZoneRecord`.
+    `not_ready_seen` is as in `ZoneRecord`. `gates` has the groups in which a worker may have to go.
     """
 
     cluster: ClusterSnapshot
@@ -28,10 +29,15 @@ class ZoneFacts:
     dead_hosts: Mapping[InstanceId, datetime] = field(default_factory=dict)
     fails_checks: Mapping[InstanceId, bool] = field(default_factory=dict)
     not_ready_seen: Mapping[str, datetime] = field(default_factory=dict)
+    gates: Mapping[str, Gate] = field(default_factory=dict)
 
     @property
     def worker_groups(self) -> Iterator[Group]:
         return (group for group in self.cluster.groups if group.role is Role.WORKER)
+
+    def ask_gate(self, asked: Disruption) -> Permit | Denial:
+        unread = Gate(self.restrictions, self.cluster.workers)
+        return self.gates.get(asked.group.name, unread).ask(asked)
 
     def may_change(self, group: Group, *machines: InstanceId) -> bool:
         return self.restrictions.on(group, *machines, needs=()) is None
@@ -87,7 +93,10 @@ class Call(Enum):
 
 @dataclass(frozen=True)
 class ZoneStep:
-    """If a step fails, the later steps of its `group` wait for the next pass."""
+    """If a step fails, the later steps of its `group` wait for the next pass.
+
+    The termination of a running machine needs the `permit` of the gate.
+    """
 
     call: Call
     group: str
@@ -95,6 +104,7 @@ class ZoneStep:
     machines: tuple[InstanceId, ...] = ()
     shift: ZonalShift | None = None
     capacity: int = 0
+    permit: Permit | None = None
 
 
 Decided = tuple[ZoneRecord, list[ZoneStep]]

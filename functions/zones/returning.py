@@ -8,13 +8,15 @@ worker in standby costs at most one healthy worker, whatever an autoscaler does 
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable
 from dataclasses import replace
 from datetime import datetime, timedelta
 
 from functions.domain.circuit_breaker import find_open_breakers
+from functions.domain.gate import Denial, Disruption, Permit, Purpose, Question
 from functions.domain.repair_policy import Symptom, repair_policy_of
 from functions.domain.resources import REBALANCE_PROCESS, Group, GroupInstance, InstanceId
+from functions.domain.workloads import Workloads
 from functions.domain.zones import Surplus, Swap, ZoneRecord
 from functions.zones.evidence import RECOVERED_FOR
 from functions.zones.facts import Call, Decided, ZoneFacts, ZoneStep
@@ -31,6 +33,8 @@ _DRAINED_WITHIN = timedelta(minutes=10)
 _HOUR = timedelta(hours=1)
 # The record is one item of the table, and a group may have thousands of workers.
 _REASONS_KEPT = 5
+# Each candidate for a termination costs a list of its pods.
+_MOST_CANDIDATES = 50
 
 
 def come_back(record: ZoneRecord, facts: ZoneFacts) -> Decided:
@@ -167,19 +171,63 @@ def _end_dead_workers(group: Group, record: ZoneRecord, facts: ZoneFacts) -> Dec
         if one.id in record.standby and facts.is_terminated(one.id)
         if facts.restrictions.on(group, one.id) is None
     ]
-    policy = facts.restrictions.policy
+    silent = _permitted(_silent_workers(group, record, facts), facts)
+    room = facts.restrictions.policy.limits.replaced_an_hour - len(record.terminated_at)
+    silent = silent[: max(0, room)]
+    steps += _terminations(silent, group, "it stays silent, although its zone is back")
+    return replace(record, terminated_at=(*record.terminated_at, *[facts.now] * len(silent))), steps
+
+
+def _silent_workers(group: Group, record: ZoneRecord, facts: ZoneFacts) -> list[Disruption]:
+    """Return the terminations of the workers that stay silent although their zone is back."""
     silent = [
         one.id
         for one in _may_return(group, record, facts)
         if _stays_silent(one.id, facts) and not facts.is_terminated(one.id)
-        if not one.scale_in_protected and _may_replace(one.id, group, facts)
+        if _may_replace(one.id, group, facts)
     ]
-    if not (silent and _is_calm(group, record, facts)):
-        return record, steps
-    silent = silent[: max(0, policy.limits.replaced_an_hour - len(record.terminated_at))]
-    reason = "it stays silent, although its zone is back"
-    steps += (ZoneStep(Call.TERMINATE, group.name, reason, (one,)) for one in silent)
-    return replace(record, terminated_at=(*record.terminated_at, *[facts.now] * len(silent))), steps
+    asked = []
+    for one in silent if silent and _is_calm(group, record, facts) else ():
+        purpose = Purpose.FAILED_STATUS_CHECKS if facts.fails_checks.get(one) else Purpose.DOWN
+        asked.append(replace(_asking(purpose, one, group, facts), is_silent=True))
+    return asked
+
+
+def disruptions(group: Group, record: ZoneRecord, facts: ZoneFacts) -> list[Disruption]:
+    """Return the terminations that this pass may ask the gate about, for reading their facts."""
+    if not facts.may_change(group) or not (record.standby or record.swaps):
+        return []
+    chosen = {swap.replacement for swap in _swaps_of(group, record)}
+    is_full = group.desired + max((one.weight for one in group.members), default=1) > group.max_size
+    has_to_shrink = chosen or (is_full and _may_return(group, record, facts))
+    has_turn = chosen - {_NOT_CHOSEN} or _has_turn(group, record, facts)
+    serving = []
+    if has_to_shrink and has_turn and group.is_complete:
+        serving = [one.id for one in _in_turn(group, facts) if not one.scale_in_protected]
+    candidates = dict.fromkeys((*serving[:_MOST_CANDIDATES], *chosen.intersection(serving)))
+    return [
+        *_silent_workers(group, record, facts),
+        *(_for_return(one, _NOT_CHOSEN, group, record, facts) for one in candidates),
+    ]
+
+
+def _asking(purpose: Purpose, worker: InstanceId, group: Group, facts: ZoneFacts) -> Disruption:
+    return Disruption(purpose, worker, facts.cluster.nodes.get(worker), group, facts.now)
+
+
+def _for_return(
+    worker: InstanceId, successor: InstanceId, group: Group, record: ZoneRecord, facts: ZoneFacts
+) -> Disruption:
+    asked = _asking(Purpose.RETURN_FROM_STANDBY, worker, group, facts)
+    return replace(asked, since=record.ended_at or facts.now, successors=(successor,))
+
+
+def _permitted(asked: Iterable[Disruption], facts: ZoneFacts) -> list[Permit]:
+    return [answer for answer in map(facts.ask_gate, asked) if isinstance(answer, Permit)]
+
+
+def _terminations(permits: Iterable[Permit], group: Group, reason: str) -> list[ZoneStep]:
+    return [ZoneStep(Call.TERMINATE, group.name, reason, (p.machine,), permit=p) for p in permits]
 
 
 def _may_replace(worker: InstanceId, group: Group, facts: ZoneFacts) -> bool:
@@ -198,11 +246,12 @@ def _is_scaled_to_zero(group: Group, record: ZoneRecord) -> bool:
 
 def _empty(group: Group, record: ZoneRecord, facts: ZoneFacts) -> Decided:
     """Terminate the Ready workers in standby, because a scale-in leaves them running."""
-    return record, [
-        ZoneStep(Call.TERMINATE, group.name, "its group is scaled to zero", (one.id,))
+    asked = (
+        _asking(Purpose.SCALED_TO_ZERO, one.id, group, facts)
         for one in _may_return(group, record, facts)
-        if facts.is_ready(one.id) and not one.scale_in_protected and _is_calm(group, record, facts)
-    ]
+        if facts.is_ready(one.id) and _is_calm(group, record, facts)
+    )
+    return record, _terminations(_permitted(asked, facts), group, "its group is scaled to zero")
 
 
 def _shrink_or_return(group: Group, record: ZoneRecord, facts: ZoneFacts) -> Decided:
@@ -261,21 +310,52 @@ def _shrink(
     may_end = group.is_complete and _is_calm(group, record, facts)
     if not may_end or not (is_chosen or _has_turn(group, record, facts)):
         return record, []
-    spare = (one for one in _spare(worker, group, facts) if group.desired - one.weight >= least)
     # The swap of a terminated worker ends, so the group would not shrink for that one.
-    spare = (one for one in spare if all(one.id != other.worker for other in record.swaps))
-    chosen = next((one.id for one in spare if not is_chosen or one.id == swap.replacement), None)
-    if chosen is None:
-        is_late = facts.now - swap.at >= _CHOSEN_WITHIN
-        if is_late and group.desired > swap.desired:
-            record = _with_surplus(group, _why_none_ends(worker, group, facts), record, facts.now)
-        others = tuple(one for one in record.swaps if one != swap or not is_late)
-        return replace(record, swaps=others), []
-    if not is_chosen:
-        record = _with(replace(swap, replacement=chosen, at=facts.now), record)
-        record = replace(record, swapped_at=(*record.swapped_at, facts.now))
-    reason = f"{worker.id} returns from standby"
-    return record, [ZoneStep(Call.TERMINATE_AND_SHRINK, group.name, reason, (chosen,))]
+    returned = {worker.id, *(other.worker for other in record.swaps)}
+    denials = []
+    for one in _in_turn(group, facts, worker):
+        if one.id in returned or group.desired - one.weight < least:
+            continue
+        if is_chosen and one.id != swap.replacement:
+            continue
+        answer = _ask_to_shrink(one.id, worker.id, group, record, facts)
+        if isinstance(answer, Denial):
+            denials.append(answer)
+            continue
+        if not is_chosen:
+            record = _with(replace(swap, replacement=one.id, at=facts.now), record)
+            record = replace(record, swapped_at=(*record.swapped_at, facts.now))
+        reason = f"{worker.id} returns from standby"
+        step = ZoneStep(Call.TERMINATE_AND_SHRINK, group.name, reason, (one.id,), permit=answer)
+        return record, [step]
+    return _after_refusal(swap, denials, group, record, facts), []
+
+
+def _ask_to_shrink(
+    worker: InstanceId, successor: InstanceId, group: Group, record: ZoneRecord, facts: ZoneFacts
+) -> Permit | Denial:
+    for one in (successor, worker):
+        if not facts.is_ready(one):
+            return Denial(Question.SUCCESSOR, f"{one} is not Ready", "it is Ready")
+    return facts.ask_gate(_for_return(worker, successor, group, record, facts))
+
+
+def _after_refusal(
+    swap: Swap, denials: list[Denial], group: Group, record: ZoneRecord, facts: ZoneFacts
+) -> ZoneRecord:
+    """Give the swap up if no worker may go in time. A PDB may be closed by the swap before it."""
+    since = swap.at
+    if any(denial.question is Question.BUDGETS for denial in denials):
+        since = max((since, *record.swapped_at))
+    gate = facts.gates.get(group.name)
+    is_unread = any(denial.question is Question.READ for denial in denials) and not (
+        gate and isinstance(gate.workloads, Workloads)
+    )
+    if is_unread or facts.now - since < _CHOSEN_WITHIN:
+        return record
+    if group.desired > swap.desired:
+        record = _with_surplus(group, (denial.reason for denial in denials), record, facts.now)
+    return replace(record, swaps=tuple(one for one in record.swaps if one != swap))
 
 
 def _has_turn(group: Group, record: ZoneRecord, facts: ZoneFacts) -> bool:
@@ -290,36 +370,16 @@ def _has_turn(group: Group, record: ZoneRecord, facts: ZoneFacts) -> bool:
     return len(record.swapped_at) < max(limits.replaced_an_hour, limits.max_unavailable(workers))
 
 
-def _spare(successor: GroupInstance, group: Group, facts: ZoneFacts) -> Iterator[GroupInstance]:
-    """Yield the workers that may end for it. The newest one of the fullest zone comes first."""
+def _in_turn(group: Group, facts: ZoneFacts, *returning: GroupInstance) -> list[GroupInstance]:
+    """Return the workers in service. The newest one of the fullest zone comes first."""
     cluster = facts.cluster
     serving = [one for one in group.members if one.in_service and one.id in cluster.instances]
-    sizes = Counter(cluster.zone_of(one.id) for one in {*serving, successor})
+    sizes = Counter(cluster.zone_of(one.id) for one in {*serving, *returning})
 
     def rank(one: GroupInstance) -> tuple[int, datetime, InstanceId]:
         return sizes[cluster.zone_of(one.id)], cluster.instances[one.id].launched_at, one.id
 
-    for one in sorted(serving, key=rank, reverse=True):
-        if one != successor and not _refusal(one, successor, group, facts):
-            yield one
-
-
-def _refusal(
-    worker: GroupInstance, successor: GroupInstance, group: Group, facts: ZoneFacts
-) -> str | None:
-    """Return why the worker may not be terminated for the successor, None if it may."""
-    both = (worker.id, successor.id)
-    if worker.scale_in_protected:
-        return f"{worker.id} is protected from scale-in"
-    if unready := [one for one in both if not facts.is_ready(one)]:
-        return f"{unready[-1]} is not Ready"
-    blocker = facts.restrictions.on(group, *both) or facts.cluster.workers.ending_blocker(*both)
-    return blocker.reason if blocker else None
-
-
-def _why_none_ends(successor: GroupInstance, group: Group, facts: ZoneFacts) -> Iterator[str]:
-    others = (one for one in group.members if one.in_service and one != successor)
-    return filter(None, (_refusal(one, successor, group, facts) for one in others))
+    return sorted(serving, key=rank, reverse=True)
 
 
 def _stays_silent(machine: InstanceId, facts: ZoneFacts) -> bool:

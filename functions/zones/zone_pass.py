@@ -8,6 +8,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable, Mapping, Sequence, Set
 from dataclasses import replace
 from datetime import datetime, timedelta
+from functools import partial
 
 from functions.domain.alerts import Finding
 from functions.domain.facts import Unknown, read_or_unknown
@@ -47,6 +48,7 @@ from functions.zones.evidence import (
 )
 from functions.zones.facts import Call, Decided, ZoneFacts, ZoneStep
 from functions.zones.findings import call_failed, zone_findings
+from functions.zones.workloads import alert_if_zone_is_empty, with_gates
 
 Clock = Callable[[], datetime]
 # A pass has 30 s.
@@ -96,6 +98,7 @@ def _run(ports: Ports, settings: Settings, clock: Clock) -> tuple[ZoneRecord, ti
         _carry_out(steps, facts, ports, clock)
         raise RetryableError(cluster.read_error)
     facts, evidence = _hear(facts, record, ports, clock)
+    facts = with_gates(facts, record, ports, partial(_report, ports=ports, now=now))
     record, steps = _decide(record, evidence, facts, knows_shifts=not isinstance(shifts, Unknown))
     if record != stored:
         record = replace(record, version=stored.version + 1)
@@ -296,8 +299,11 @@ def _call(step: ZoneStep, facts: ZoneFacts, ports: Ports) -> None:
             autoscaling.exit_standby(group, machine)
         case Call.SET_CAPACITY, _, _:
             autoscaling.set_desired_capacity(group, step.capacity)
-        case Call.TERMINATE | Call.TERMINATE_AND_SHRINK, _, (machine,):
+        case Call.TERMINATE | Call.TERMINATE_AND_SHRINK, _, (machine,) if (
+            step.permit or facts.is_terminated(machine)
+        ):
             autoscaling.terminate(machine, group, shrinks=step.call is Call.TERMINATE_AND_SHRINK)
+            alert_if_zone_is_empty(machine, facts, ports)
         case _:
             raise ValueError(f"{step} lacks its subject")
 

@@ -28,7 +28,7 @@ from functions.domain.observation import Observation
 from functions.domain.outdated import Launches
 from functions.domain.pod_marks import SilentHosts, Undone
 from functions.domain.renewal import Evicted, Renewal, RenewalRequest
-from functions.domain.repair_policy import RepairAction, RepairRecord
+from functions.domain.repair_policy import REPAIR_AT_FAILURES, RepairAction, RepairRecord
 from functions.domain.requests import ReconcileRequest
 from functions.domain.resources import (
     Group,
@@ -43,11 +43,14 @@ from functions.domain.resources import (
 )
 from functions.domain.restore import Restore, RestoreRequest
 from functions.domain.silent_hosts import Host
+from functions.domain.volumes import Volume
 from tests.model.builders import NOW, SETTINGS
 from tests.model.disks import Disks
 from tests.model.upkeep import Upkeeps
 from tests.model.zones import Zones
 
+NO_NODE = ""
+"""Where `World.pods` has a pod that the scheduler cannot place."""
 _ENDED = frozenset({InstanceState.TERMINATED, InstanceState.STOPPED})
 _RUNS = frozenset({InstanceState.PENDING, InstanceState.RUNNING})
 _PLANNED = SETTINGS.policy.maintenance_lead_time + timedelta(minutes=1)
@@ -106,9 +109,11 @@ class World:
     identity_left: float | None = 0.8
     # The metrics that were published in the cluster itself.
     shown: dict[str, float] = field(default_factory=dict)
-    # For each pod that no machine runs yet, the time since which it has been pending.
+    # For each further pod that no machine runs yet, the time since which it has been pending.
     pending_since: list[datetime] = field(default_factory=list)
     attachments: dict[str, str] = field(default_factory=dict)
+    volumes: list[Volume] = field(default_factory=list)
+    may_read_volumes: bool = True
     # The etcd members by ID. Each member is named after its machine.
     etcd: dict[str, EtcdMember] = field(default_factory=dict)
     # The names that machines give their members instead, if they join by the operator's script.
@@ -369,6 +374,10 @@ class World:
         is_unready = node is not None and node.readiness and node.readiness.status == "False"
         return is_unready or any(fault.type in listed for fault in problem_conditions(node))
 
+    def is_flapping(self, one: InstanceId) -> bool:
+        record = self.repair_records.get(one)
+        return bool(record and record.flapping and record.flapping.failures >= REPAIR_AT_FAILURES)
+
     def why_it_leaves(self, one: InstanceId) -> str | None:
         """Return the reason that justifies draining a machine now, or None.
 
@@ -384,8 +393,12 @@ class World:
         there = self.member(one)
         if there and there.pending and self.group_of(one).is_complete and self.renewals:
             return "its group does not need it"
-        if self.reports_a_fault(one):
+        if self.reports_a_fault(one) or self.is_flapping(one):
             return "it is rebooted"
+        if any(
+            ours.attempt and ours.attempt.drained_first == one for ours in self.renewals.values()
+        ):
+            return "it is renewed"
         if one in self.reused or any(
             there.terminating for group in self.groups.values() if (there := group.member(one))
         ):

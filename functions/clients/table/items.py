@@ -138,7 +138,13 @@ def repair_record_of(item: Item) -> RepairRecord:
 
 def _flapping(item: Item) -> Flapping:
     timeout = timedelta(seconds=item.get("reboot_timeout_s", 0))
-    return Flapping(_time(item, "flapping_since"), item["failures"], timeout or None)
+    return Flapping(
+        _time(item, "flapping_since"),
+        item["failures"],
+        timeout or None,
+        bool(item.get("flapping_replaces")),
+        _time(item, "postponed_until") if "postponed_until" in item else None,
+    )
 
 
 def _repair_attempt(text: str) -> RepairAttempt:
@@ -152,6 +158,7 @@ def repair_record_attributes(record: RepairRecord) -> Item:
     attempts = [f"{attempt.action.value}@{attempt.at.isoformat()}" for attempt in record.attempts]
     flapping = record.flapping
     timeout = flapping.reboot_timeout if flapping else None
+    postponed_until = flapping.postponed_until if flapping else None
     return {
         "group": record.group,
         "since": record.since.isoformat(),
@@ -163,6 +170,8 @@ def repair_record_attributes(record: RepairRecord) -> Item:
         "flapping_since": flapping.since.isoformat() if flapping else None,
         "failures": flapping.failures if flapping else None,
         "reboot_timeout_s": int(timeout.total_seconds()) if timeout else None,
+        "flapping_replaces": 1 if flapping and flapping.replaces else None,
+        "postponed_until": postponed_until.isoformat() if postponed_until else None,
     }
 
 

@@ -6,14 +6,13 @@ read is no obstacle.
 
 from __future__ import annotations
 
-import re
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass, field
 
 from functions.control_planes.restore.restore_decision import can_open, silence, snapshot_blocker
 from functions.domain.etcd import StoredSnapshot, Versions
 from functions.domain.facts import Absent, Unknown
-from functions.domain.outdated import Launches, Outdated, why_outdated
+from functions.domain.outdated import Launches, Outdated, means_no_template, why_outdated
 from functions.domain.printable import command_line, names, printable
 from functions.domain.rehearsal import Rehearsals
 from functions.domain.resources import LAUNCH_PROCESS, VERSION_TAG, Group
@@ -24,7 +23,6 @@ from functions.settings import Settings
 
 _SNAPSHOT, _SURVIVOR = (RemedyKind.SNAPSHOT,), (RemedyKind.SURVIVOR,)
 _BOTH = (*_SURVIVOR, *_SNAPSHOT)
-_NO_TEMPLATE = re.compile(r"InvalidLaunchTemplate\S*NotFound|has no version")
 
 
 @dataclass(frozen=True)
@@ -72,7 +70,7 @@ class Readiness:
         of_backups = (self.is_stored, self.authorities, self.key_state)
         facts = (*of_backups, *self.launches.values(), *self.images.values())
         reasons = (fact.reason for fact in facts if isinstance(fact, Unknown))
-        return [reason for reason in reasons if not _NO_TEMPLATE.search(reason)]
+        return [reason for reason in reasons if not means_no_template(reason)]
 
 
 def obstacles(ready: Readiness, settings: Settings) -> list[RestoreObstacle]:
@@ -165,7 +163,7 @@ def _of_launches(ready: Readiness) -> Iterator[RestoreObstacle]:
             )
             yield RestoreObstacle(reason, f"run: {resume_command(group, *suspended)}", "suspended")
         if isinstance(launches, Unknown):
-            if _NO_TEMPLATE.search(launches.reason):
+            if means_no_template(launches.reason):
                 reason = f"the launch template of {group.name} is gone"
                 yield RestoreObstacle(reason, "give the group a new launch template", "template")
             continue

@@ -1,18 +1,24 @@
-"""Count the failures of a machine that recovers each time before its repair is due.
+"""Count the failures of a machine that recovers each time before its repair is due, and repair it.
 
 The count lives in the repair record. It begins again after a repair step, and when the machine has
 been healthy for FORGET_ATTEMPTS_AFTER. The sweep sends the alert; see `sweep/findings.py`.
+
+Such a machine still serves. So a failure only marks its reboot or replacement as due. Regrow drains
+it and takes that step while its kubelet answers.
 """
 
 from __future__ import annotations
 
 from dataclasses import replace
-from datetime import datetime
+from datetime import datetime, timedelta
 
 from functions.domain.assess import Verdict, claimed_roles
+from functions.domain.durations import duration_text
 from functions.domain.facts import Facts
 from functions.domain.health import LEASE_TIMEOUT
 from functions.domain.planned_reboots import is_planned
+from functions.domain.policy import Policy
+from functions.domain.printable import command_line
 from functions.domain.repair_policy import (
     REPAIR_AT_FAILURES,
     Flapping,
@@ -22,8 +28,24 @@ from functions.domain.repair_policy import (
     RepairRecord,
     Symptom,
     next_repair,
+    repair_policy_of,
 )
-from functions.domain.resources import Role
+from functions.domain.resources import Node, Role
+from functions.reconcile.plan import (
+    SOON,
+    AlertUnrepairable,
+    RecordUnhealthy,
+    ReplaceInstance,
+    Requeue,
+    Step,
+)
+from functions.reconcile.plans.reboot import begin_drain, plan_reboot, plan_replacement
+
+# A cordon must not cost more than the flapping. So a drain that takes longer is given up.
+_DRAINED_WITHIN = timedelta(minutes=20)
+_NEXT_DRAIN_AFTER = timedelta(hours=6)
+# The record of a replacement also has a timeout, because that is how it says that a step is due.
+_REPLACED_WITHIN = timedelta(minutes=5)
 
 
 def count_failure(record: RepairRecord, problem: HealthProblem, facts: Facts) -> RepairRecord:
@@ -46,7 +68,7 @@ def count_failure(record: RepairRecord, problem: HealthProblem, facts: Facts) ->
     if last.attempts and last.attempts[-1].at >= last.since:
         return record
     before = last.flapping or Flapping(last.since, failures=1)
-    return replace(record, flapping=Flapping(before.since, before.failures + 1))
+    return replace(record, flapping=replace(before, failures=before.failures + 1))
 
 
 def repair_for_flapping(
@@ -70,3 +92,59 @@ def repair_for_flapping(
     since = flapping.since
     due = next_repair(replace(problem, since=since), replace(record, since=since), repair)
     return due if due.action else None
+
+
+def mark_as_due(
+    record: RepairRecord, reboot_timeout: timedelta | None, facts: Facts
+) -> tuple[Step, ...]:
+    """Record that a reboot is due, or without its timeout a replacement. Empty if that is done."""
+    flapping, now = record.flapping, facts.observed_at
+    if flapping is None or flapping.reboot_timeout or now < (flapping.postponed_until or now):
+        return ()
+    due = replace(
+        flapping, reboot_timeout=reboot_timeout or _REPLACED_WITHIN, replaces=not reboot_timeout
+    )
+    reason = f"a repair is due, because {flapping}"
+    return (RecordUnhealthy(replace(record, flapping=due), reason), Requeue(SOON, reason))
+
+
+def plan_flapping_repair(verdict: Verdict, facts: Facts, policy: Policy) -> tuple[Step, ...]:
+    """Return the next steps of the repair that is due. There are none while the Node is down."""
+    record, node, problem, now = facts.repair_record, facts.node, verdict.problem, facts.observed_at
+    flapping = record.flapping if record and record.is_recent(now) else None
+    if not (record and flapping and flapping.reboot_timeout and isinstance(node, Node)):
+        return ()
+    if not node.ready or (problem and not problem.kubelet_answers):
+        return ()
+    repair = repair_policy_of(verdict.group if verdict.member else None, policy.repair)
+    since = facts.draining_for_reboot_since
+    if not repair.repairs_flapping or repair.errors:
+        return _give_up(record, replace(flapping, reboot_timeout=None), "its repair is not due")
+    if node.unschedulable and since is None:
+        # A person may be working on it. Regrow removes a cordon of its own first.
+        return ()
+    if since is None or problem is None or not node.unschedulable:
+        return begin_drain(node, str(flapping), replaces=flapping.replaces, for_flapping=True)
+    if now - since >= _DRAINED_WITHIN:
+        reason = (
+            f"{flapping}. Regrow could not drain and repair it within "
+            f"{duration_text(_DRAINED_WITHIN)}, so it uncordons the Node, and tries again after "
+            f"{duration_text(_NEXT_DRAIN_AFTER)}.\n"
+            f"To see what held it: {command_line('regrow', 'history', facts.instance_id)}"
+        )
+        postponed = Flapping(
+            flapping.since, flapping.failures, postponed_until=now + _NEXT_DRAIN_AFTER
+        )
+        return (
+            AlertUnrepairable(facts.instance_id, reason),
+            *_give_up(record, postponed, "its drain is given up"),
+        )
+    if flapping.replaces:
+        return plan_replacement(ReplaceInstance(record, str(problem)), verdict, facts, policy.drain)
+    timeout = flapping.reboot_timeout
+    return plan_reboot(problem, record, verdict, facts, policy.drain, timeout=timeout)
+
+
+def _give_up(record: RepairRecord, flapping: Flapping, reason: str) -> tuple[Step, ...]:
+    """Remove the mark from the record. The next pass uncordons a Node that works."""
+    return (RecordUnhealthy(replace(record, flapping=flapping), reason), Requeue(SOON, reason))

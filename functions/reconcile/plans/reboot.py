@@ -1,4 +1,4 @@
-"""Plan the reboot of an unhealthy machine.
+"""Plan the reboot of an unhealthy machine, and the drain before a repair.
 
 While its kubelet answers, the machine may still serve. So it is drained first. Nothing forces this
 reboot, so a drain that cannot finish leads to an alert, and not to a reboot with the pods.
@@ -24,6 +24,7 @@ from functions.reconcile.plan import (
     AlertUnrepairable,
     Cordon,
     RebootInstance,
+    ReplaceInstance,
     Requeue,
     Step,
 )
@@ -43,6 +44,7 @@ from functions.reconcile.plans.drain import (
 # reboot only for this long.
 NOT_READY_DRAIN = timedelta(minutes=2)
 _REBOOTING = Requeue(LATER, "Regrow waits for the result of reboot")
+REPLACING = Requeue(LATER, "Regrow waits for the result of replace")
 
 
 def plan_reboot(
@@ -56,34 +58,51 @@ def plan_reboot(
 ) -> tuple[Step, ...]:
     """Return the next steps towards the reboot. `timeout` is how long the reboot may take."""
     node = facts.node
-    if not problem.condition or not isinstance(node, Node):
+    if not problem.kubelet_answers or not isinstance(node, Node):
         return (RebootInstance(record, str(problem)), _REBOOTING)
-    since = facts.draining_for_reboot_since
-    if since is None and node.ready and _is_last_node(node, facts):
-        reason = (
-            f"{problem}. Regrow does not drain and reboot it, because no other Node could take its "
-            "pods. Add a worker, or reboot it yourself."
-        )
-        return (AlertUnrepairable(facts.instance_id, reason),)
-    if since is None or not node.unschedulable:
-        cordon = Cordon(node.name, node.uid, str(problem), before_reboot=True)
-        return (cordon, Requeue(IMMEDIATELY, "its Node is cordoned, so the drain begins"))
+    rebooted = replace(record, reboot=PendingReboot(node.boot_id, facts.observed_at + timeout))
+    reboot = (RebootInstance(rebooted, str(problem)), _REBOOTING)
+    return _after_drain(reboot, verdict, facts, policy) or begin_drain(node, str(problem))
 
+
+def plan_replacement(
+    step: ReplaceInstance, verdict: Verdict, facts: Facts, policy: DrainPolicy
+) -> tuple[Step, ...]:
+    """Return the replacement. If a machine that serves is being drained, that drain ends first."""
+    problem, node = verdict.problem, facts.node
+    serves = problem and problem.kubelet_answers and isinstance(node, Node) and node.ready
+    drained = _after_drain((step, REPLACING), verdict, facts, policy) if serves else ()
+    return drained or (step, REPLACING)
+
+
+def begin_drain(
+    node: Node, reason: str, *, replaces: bool = False, for_flapping: bool = False
+) -> tuple[Step, ...]:
+    cordon = Cordon(
+        node.name,
+        node.uid,
+        reason,
+        before_reboot=True,
+        replaces=replaces,
+        for_flapping=for_flapping,
+    )
+    return (cordon, Requeue(IMMEDIATELY, "its Node is cordoned, so the drain begins"))
+
+
+def _after_drain(
+    repair: tuple[Step, ...], verdict: Verdict, facts: Facts, policy: DrainPolicy
+) -> tuple[Step, ...]:
+    """Return the next steps of the drain, and the repair once it is done. Empty before it began."""
+    node, since = facts.node, facts.draining_for_reboot_since
+    if since is None or not isinstance(node, Node) or not node.unschedulable:
+        return ()
     deadline = policy.deadline if node.ready else min(policy.deadline, NOT_READY_DRAIN)
     schedule = DrainSchedule(requests_until=since + min(deadline / 3, REQUESTS_END_WITHIN))
     drain = RunningDrain(node, since, schedule, verdict, facts, with_stuck_pod_timeout(policy))
     steps = _drain_steps(drain, deadline)
     if steps and isinstance(steps[-1], Requeue):
         return steps
-    rebooted = replace(record, reboot=PendingReboot(node.boot_id, facts.observed_at + timeout))
-    return (*steps, *wait_for_targets(drain), RebootInstance(rebooted, str(problem)), _REBOOTING)
-
-
-def _is_last_node(node: Node, facts: Facts) -> bool:
-    if isinstance(facts.remaining_nodes, Unknown):
-        return False
-    others = (other for other in facts.remaining_nodes if other.name != node.name)
-    return all(other.unschedulable or other.control_plane for other in others)
+    return (*steps, *wait_for_targets(drain), *repair)
 
 
 def _drain_steps(drain: RunningDrain, deadline: timedelta) -> tuple[Step, ...]:
@@ -108,7 +127,7 @@ def _drain_steps(drain: RunningDrain, deadline: timedelta) -> tuple[Step, ...]:
         return (*steps, wait)
     reason = (
         f"{drain.verdict.reason}. Regrow has drained it for {duration_text(deadline)}, but "
-        f"{wait.reason}. Its Node stays cordoned. Regrow reboots it when these pods are gone, so "
+        f"{wait.reason}. Its Node stays cordoned. Regrow goes on when these pods are gone, so "
         "let their budgets allow an eviction, or delete them.\n"
         f"To see what holds them: {command_line('regrow', 'explain', facts.instance_id)}"
     )

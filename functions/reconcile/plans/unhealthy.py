@@ -41,8 +41,13 @@ from functions.reconcile.plan import (
     Step,
 )
 from functions.reconcile.plans.dead import keep_node
-from functions.reconcile.plans.flapping import count_failure, repair_for_flapping
-from functions.reconcile.plans.reboot import plan_reboot
+from functions.reconcile.plans.flapping import (
+    count_failure,
+    mark_as_due,
+    plan_flapping_repair,
+    repair_for_flapping,
+)
+from functions.reconcile.plans.reboot import plan_reboot, plan_replacement
 
 # If the next repair step is due within this time, the pass orders another pass for it. Until then,
 # the sweep checks the machine.
@@ -71,6 +76,10 @@ def plan_repair(
     group = verdict.group
     if problem is None or (group is None and not facts.is_user_provisioned):
         return ()
+    if problem.works_now:
+        if recovery := plan_recovery(facts):
+            return (*recovery, Requeue(SOON, verdict.reason))
+        return plan_flapping_repair(verdict, facts, policy)
     record = _record_of(problem, facts, group.name if group else STANDALONE)
     record = count_failure(record, problem, facts)
     if record.reboot and facts.observed_at < record.reboot.until:
@@ -91,7 +100,16 @@ def plan_repair(
             # A guard may refuse the repair, and with it the whole plan. The count must stay.
             return (*steps, Requeue(SOON, str(record.flapping)))
         problem = replace(problem, evidence=(*problem.evidence, str(record.flapping)))
-    due = for_flapping or next_repair(problem, record, repair)
+    due = next_repair(problem, record, repair)
+    if for_flapping and for_flapping.action is RepairAction.RESTART:
+        due = for_flapping
+    elif for_flapping and for_flapping.at <= facts.observed_at < due.at:
+        is_reboot = for_flapping.action is RepairAction.REBOOT
+        timeout = _reboot_timeout(repair, problem, facts) if is_reboot else None
+        if plan := mark_as_due(record, timeout, facts) or plan_flapping_repair(
+            verdict, facts, policy
+        ):
+            return plan
     if silenced_by and due.action is not RepairAction.RESTART:
         return _wait_for_other_cause(record, problem, repair, facts, silenced_by)
     patience = longer_wait(problem, record, due.action, facts)
@@ -113,29 +131,20 @@ def plan_repair(
             steps.append(RestartService(record, service, str(problem)))
         case RepairAction.REBOOT:
             timeout = _reboot_timeout(repair, problem, facts)
-            if for_flapping and problem.condition:
-                steps += _keep_draining(record, timeout)
             reboot = plan_reboot(problem, record, verdict, facts, policy.drain, timeout=timeout)
             return (*steps, *reboot)
         case RepairAction.REPLACE:
             if is_dead:
                 # The instance may be terminated before the next pass.
                 steps += keep_node(facts)
-            steps.append(ReplaceInstance(record, str(problem), skips_shutdown=is_dead))
+            replacement = ReplaceInstance(record, str(problem), skips_shutdown=is_dead)
+            return (*steps, *plan_replacement(replacement, verdict, facts, policy.drain))
         case None:
             reason = (
                 f"{_exhausted_reason(problem, record, repair)}\n{_advice(verdict, facts, repair)}"
             )
             return (*steps, AlertUnrepairable(facts.instance_id, reason), *watch)
     return (*steps, Requeue(LATER, f"Regrow waits for the result of {due.action.value}"))
-
-
-def _keep_draining(record: RepairRecord, timeout: timedelta) -> tuple[Step, ...]:
-    """Record that a short recovery must not cancel the drain of this flapping machine."""
-    if record.flapping is None or record.flapping.reboot_timeout:
-        return ()
-    marked = replace(record, flapping=replace(record.flapping, reboot_timeout=timeout))
-    return (RecordUnhealthy(marked, "it is drained for a reboot, because it is flapping"),)
 
 
 def _watch_checks(problem: HealthProblem, facts: Facts, repair: RepairPolicy) -> tuple[Step, ...]:

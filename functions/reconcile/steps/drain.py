@@ -60,7 +60,7 @@ def _group(facts: Facts) -> str:
 
 def record_evicted(facts: Facts, ports: Ports, settings: Settings, *, at: datetime) -> None:
     """Tell a renewal which pods it must see Ready again. A notice of AWS does not wait for this."""
-    if not facts.is_drained_for_renewal or facts.notice:
+    if not (facts.is_drained_for_renewal or facts.is_drained_first) or facts.notice:
         return
     pods = (pod for pod in facts.known_pods if pod.ready and not pod.is_terminating)
     counts = Counter(pod.workload for pod in pods if pod.workload and settings.drain.selects(pod))

@@ -11,7 +11,9 @@ from functools import partial
 
 from functions.domain import alert_texts
 from functions.domain.facts import Facts
+from functions.domain.gate import Permit
 from functions.domain.machine_evidence import Occasion
+from functions.domain.printable import listed
 from functions.domain.repair_policy import RepairAction, RepairRecord
 from functions.domain.resources import Instance, InstanceId
 from functions.domain.silent_hosts import Probe
@@ -54,14 +56,20 @@ def restart(step: RestartService, ports: Ports, *, at: datetime) -> None:
 
 
 def reboot(
-    step: RebootInstance, facts: Facts, ports: Ports, settings: Settings, *, at: datetime
+    step: RebootInstance,
+    permit: Permit,
+    facts: Facts,
+    ports: Ports,
+    settings: Settings,
+    *,
+    at: datetime,
 ) -> None:
     """Take a slot, save the evidence, send an alert, reboot the instance and record the attempt.
 
     Raises RefusedError before the reboot if every slot is in use.
     """
     record = step.record
-    machine = record.instance
+    machine = permit.machine
     reserve_slot(machine, ports, at, settings.max_in_flight)
     likely_cause = EvidenceSaver(Occasion.REBOOT, facts, ports, settings, at=at).finish()
     message = alert_texts.rebooting(
@@ -73,14 +81,20 @@ def reboot(
 
 
 def replace(
-    step: ReplaceInstance, facts: Facts, ports: Ports, settings: Settings, *, at: datetime
+    step: ReplaceInstance,
+    permit: Permit,
+    facts: Facts,
+    ports: Ports,
+    settings: Settings,
+    *,
+    at: datetime,
 ) -> MustWait | Unchanged | None:
     """Take a slot, save the evidence, record the attempt, alert, and let the group end the machine.
 
     Raises RefusedError first if every slot is in use. Returns Unchanged if the instance is no
     longer in service. The attempt counts then too.
     """
-    machine = step.record.instance
+    machine = permit.machine
     group = step.record.group
     begin_saving = partial(EvidenceSaver, Occasion.REPLACEMENT, facts, ports, settings, at=at)
     # The probe of a dead host takes longer than the reads, so they delay nothing beside it.
@@ -91,12 +105,19 @@ def replace(
     likely_cause = (saver or begin_saving()).finish()
     _record_attempt(step.record, RepairAction.REPLACE, ports, at)
     tried = [attempt.action.value for attempt in step.record.attempts]
-    message = alert_texts.replacing(machine, group, step.reason, tried)
+    message = alert_texts.replacing(machine, group, step.reason, tried, _lost_data(permit))
     notify(ports, message.followed_by(likely_cause), now=at)
     is_terminated = ports.autoscaling.terminate_for_replacement(machine, group)
     if is_terminated and step.skips_shutdown:
         _skip_shutdown(machine, group, ports)
     return None if is_terminated else Unchanged()
+
+
+def _lost_data(permit: Permit) -> str:
+    """Return a sentence about the local volumes that are lost with the machine, if any may be."""
+    if permit.disposed:
+        return f"The disposable local volumes of {listed(permit.disposed)} are lost with it."
+    return "" if permit.knows_volumes else "If it has local volumes, their data is lost with it."
 
 
 def _is_still_silent(machine: InstanceId, ports: Ports) -> bool:

@@ -20,8 +20,8 @@ from tests.faults.state_machine import (
 )
 from tests.faults.state_machine.cluster import Cluster
 from tests.faults.state_machine.rules import ENDS_WITHIN, require
-from tests.faults.state_machine.workloads import NO_NODE
 from tests.model.builders import TARGET_GROUP
+from tests.model.world import NO_NODE
 from tests.model.worlds import API_TARGET_GROUP, CONTROL_PLANES
 
 # Launches may be suspended for one hour, and a rebalance recommendation is valid for one hour.

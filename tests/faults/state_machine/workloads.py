@@ -14,11 +14,10 @@ from itertools import count
 from functions.domain.leases import DEFAULT_TOLERATION
 from functions.domain.resources import InstanceId, InstanceState, Node, Pod, Taint
 from tests.model.builders import NOW
-from tests.model.world import World
+from tests.model.world import NO_NODE, World
 
 ROOM = 4
 """How many pods fit on a worker."""
-NO_NODE = ""
 _WEB = "default/web"
 
 
@@ -118,7 +117,6 @@ class Workloads:
                         del world.pods[self._replicas_on(best)[0]]
                     world.pods[pod] = best.name
                     load = Counter(world.pods.values())
-        world.pending_since = [pod.created_at for pod in self.pending() if pod.created_at]
 
     def _fits(self, pod: Pod, node: Node, load: int) -> bool:
         if pod.is_replica:

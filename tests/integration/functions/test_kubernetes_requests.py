@@ -419,13 +419,15 @@ def test_all_pods_of_a_full_node_are_read_with_one_request() -> None:
 
 
 def test_only_long_pending_pods_of_one_page_are_counted() -> None:
+    named = {"namespace": "shop", "name": "p", "uid": "u"}
     ages = [timedelta(minutes=11), timedelta(minutes=10), timedelta(minutes=9)]
-    pods = [{"metadata": {"name": "p", "creationTimestamp": f"{NOW - age:%FT%TZ}"}} for age in ages]
+    pods = [{"metadata": {**named, "creationTimestamp": f"{NOW - age:%FT%TZ}"}} for age in ages]
     young = [pods[-1]] * (500 - len(pods))
     with answering(
         answer_json({"metadata": {"continue": "more"}, "items": pods + young})
     ) as server:
-        assert edge(server).pods_pending(since=NOW - timedelta(minutes=10)) == 2
+        pending = edge(server).pending_pods()
+    assert (len(pending), pending[0].created_at) == (500, NOW - ages[0])
     (request,) = server.requests
     assert request.path == "/api/v1/pods?fieldSelector=status.phase%3DPending&limit=500"
 

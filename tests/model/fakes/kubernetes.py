@@ -49,7 +49,7 @@ from functions.errors import (
 from functions.reconcile.ports import BlockedPod
 from tests.model.builders import NOW, OUT_OF_SERVICE
 from tests.model.fakes.service import FakeService
-from tests.model.world import Call, World
+from tests.model.world import NO_NODE, Call, World
 
 
 class FakeKubernetes(FakeService):
@@ -97,9 +97,15 @@ class FakeKubernetes(FakeService):
             others = {key: text for key, text in node.annotations.items() if key not in own}
             self._write(node, annotations=others | own if forbidden else others)
 
-    def pods_pending(self, *, since: datetime) -> int:
-        with self.call("pods_pending") as world:
-            return sum(waits_since <= since for waits_since in world.pending_since)
+    def volumes(self):
+        with self.call("volumes") as world:
+            return tuple(world.volumes) if world.may_read_volumes else None
+
+    def pending_pods(self) -> tuple[Pod, ...]:
+        with self.call("pending_pods") as world:
+            pods = [pod for pod, where in world.pods.items() if where == NO_NODE]
+            pods += (Pod("default", "new", "", False, created_at=at) for at in world.pending_since)
+            return tuple(replace(pod, is_scheduled=False) for pod in pods)
 
     def credentials_lifetime_left(self, *, now: datetime) -> float | None:
         return self.world.identity_left

@@ -57,7 +57,7 @@ class FakeService:
         node = world.node_of(one)
         if group.tags.get(FAST_REPLACE_TAG) == "yes" and node and node.unreachable_since:
             impaired = min(silent_for, impaired_for) > timedelta(0)
-        signs = world.reports_a_fault(one)
+        signs = world.reports_a_fault(one) or world.is_flapping(one)
         if silent_for < repair.silent_after and not impaired and not signs:
             world.violations.append(f"{one} was {what}, and nothing was wrong with it")
         # If the group is complete, its machines that terminate or are in standby are not missing.

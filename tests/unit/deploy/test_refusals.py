@@ -144,6 +144,7 @@ WORDS = {
     "REGROW_FAST_REPLACE": "yes",
     "REGROW_REPAIR_FLAPPING": "yes",
     "REGROW_REHEARSE": "yes",
+    "REGROW_RENEW_DRAIN_FIRST": "yes",
     "REGROW_MARK_PODS": "yes",
     "REGROW_SAVE_JOURNALS": "yes",
     "REGROW_MOVE_PODS": "no",

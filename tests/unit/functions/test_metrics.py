@@ -66,7 +66,7 @@ def test_metrics_from_kubernetes_are_left_out_while_the_api_server_is_silent() -
 
 def test_pods_that_cannot_be_listed_do_not_stop_the_other_metrics() -> None:
     def fails(call: Call) -> None:
-        if call.method == "pods_pending":
+        if call.method == "pending_pods":
             raise RetryableError("Kubernetes list pending Pods: 504")
 
     world = a_cluster()

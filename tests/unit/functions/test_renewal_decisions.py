@@ -383,7 +383,8 @@ def test_a_control_plane_leaves_only_while_all_of_them_vote_and_serve():
     move = control_planes.start(renewal(Stage.WAITING), found, state)
     assert isinstance(move, Move)
     assert_is(move.renewal, Stage.RUNNING, FOLLOWER)
-    assert (move.terminate, move.renewal.attempt) == (FOLLOWER, Attempt(NOW, 3, FOLLOWER))
+    assert move.terminate
+    assert (move.terminate.machine, move.renewal.attempt) == (FOLLOWER, Attempt(NOW, 3, FOLLOWER))
     assert [tainted.name for tainted, _ in move.taint] == [FOLLOWER]
     problems: list[tuple[dict[str, Any], str]] = [
         ({"member_links": Unknown("no answer")}, "no answer"),
@@ -410,7 +411,8 @@ def test_the_leader_waits_for_other_groups_and_a_single_voter_needs_retention():
     found, state = _read(CONTROL_PLANES, 1)
     move = control_planes.start(renewal(), replace(found, others=(renewal(),)), state)
     assert isinstance(move, Move)
-    assert move.terminate == LEADER
+    assert move.terminate
+    assert move.terminate.machine == LEADER
     ending = with_group(found, terminates_abandoned=True)
     assert_is(control_planes.start(renewal(), ending, state), Stage.FAILED, "only voter")
 

@@ -1,0 +1,82 @@
+"""The pods, volumes and PDBs that the gate knows about some machines. Pure."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Mapping
+from dataclasses import dataclass, field
+from functools import cached_property
+
+from functions.domain.placement import Workers
+from functions.domain.resources import InstanceId, Node, Pod
+from functions.domain.volumes import Volume, holders
+
+
+@dataclass(frozen=True)
+class Workloads:
+    """What runs on the machines that Regrow may disrupt. `observe_workloads.py` reads it.
+
+    - `pods`: the pods of each of these machines. They are empty if no question needs them.
+    - `volumes`: None if Regrow lacks the permission to read PersistentVolumes.
+    - `budgets`: the Nodes of each PDB that allows no eviction.
+    - `neighbours`: all pods in the namespaces of disposable local volumes.
+    - `launch_obstacle`: why their group is known to be unable to launch a machine.
+    """
+
+    workers: Workers
+    pods: Mapping[InstanceId, tuple[Pod, ...]] = field(default_factory=dict)
+    volumes: tuple[Volume, ...] | None = None
+    budgets: Mapping[str, frozenset[str]] = field(default_factory=dict)
+    neighbours: tuple[Pod, ...] = ()
+    launch_obstacle: str | None = None
+
+    @cached_property
+    def _by_claim(self) -> Mapping[str, Volume]:
+        return {volume.claim: volume for volume in self.volumes or ()}
+
+    @cached_property
+    def _holders(self) -> Mapping[Volume, frozenset[str]]:
+        return holders(self.volumes or (), self.workers.staying)
+
+    @cached_property
+    def _only_on(self) -> Mapping[str, list[Volume]]:
+        """Return, by the name of each Node, the volumes that no other Ready Node can use."""
+        ready = {node.name for node in self.workers.staying if node.ready}
+        found: dict[str, list[Volume]] = {}
+        for volume, names in self._holders.items():
+            copies = names & ready
+            for name in names if len(copies) < 2 else ():
+                if copies <= {name}:
+                    found.setdefault(name, []).append(volume)
+        return found
+
+    def has_local_volumes(self, node: Node) -> bool:
+        """Return whether `local_volumes` may find any. This needs no pods."""
+        return node.name in self._only_on
+
+    def local_volumes(self, machine: InstanceId, node: Node) -> list[Volume]:
+        """Return the volumes whose data would be lost with the machine.
+
+        Ephemeral volumes and those that only DaemonSets use belong to the Node, and do not count.
+        """
+        pods = self.pods[machine]
+        ignored = _claims(pod for pod in pods if pod.is_daemonset)
+        ignored -= _claims(pod for pod in pods if not pod.is_daemonset)
+        ignored.update(claim for pod in pods for claim in pod.ephemeral_claims)
+        return [one for one in self._only_on.get(node.name, ()) if one.claim not in ignored]
+
+    def volumes_of(self, pod: Pod) -> list[Volume]:
+        """Return the pod's volumes that only some Nodes can use."""
+        return [self._by_claim[claim] for claim in pod.claims if claim in self._by_claim]
+
+    def has_unknown_volumes(self, machine: InstanceId, node: Node) -> bool:
+        """Return whether volumes are attached to the Node, but no affinity says where they go."""
+        return node.has_volumes_attached and not any(map(self.volumes_of, self.pods[machine]))
+
+    def lost_claims(self, namespace: str) -> list[str]:
+        """Return the claims of local volumes whose Node is gone or leaves."""
+        lost = (volume for volume, names in self._holders.items() if not names)
+        return sorted(volume.claim for volume in lost if volume.namespace == namespace)
+
+
+def _claims(pods: Iterable[Pod]) -> set[str]:
+    return {claim for pod in pods for claim in pod.claims}

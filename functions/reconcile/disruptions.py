@@ -1,0 +1,52 @@
+"""Find the reboot or termination in the plan of one machine, as a question for the gate. Pure."""
+
+from __future__ import annotations
+
+from functions.domain.assess import Verdict, VerdictKind
+from functions.domain.facts import Facts
+from functions.domain.gate import Disruption, Purpose
+from functions.domain.renewal import Renewal
+from functions.domain.repair_policy import MEMBER_DOWN, RepairAction, Symptom
+from functions.domain.resources import Node
+from functions.reconcile.plan import Cordon, Plan, RebootInstance, ReplaceInstance
+
+
+def disruption_of(plan: Plan, verdict: Verdict, facts: Facts) -> Disruption | None:
+    """Return None if the plan disrupts nothing. A drain counts as what it prepares."""
+    group, problem, now = verdict.group, verdict.problem, facts.observed_at
+    node = facts.node if isinstance(facts.node, Node) else None
+    acting = (
+        one for one in plan.steps if isinstance(one, Cordon | RebootInstance | ReplaceInstance)
+    )
+    step = next(acting, None)
+    if group is None or step is None:
+        return None
+    if verdict.kind is VerdictKind.JOINING and isinstance(facts.renewal, Renewal):
+        return Disruption(Purpose.WITHDRAWAL, facts.instance_id, node, group, now)
+    if plan.repair_action is None:
+        return None
+    is_silent = problem is not None and not problem.kubelet_answers
+    serves = not is_silent and node is not None and node.ready
+    if isinstance(step, ReplaceInstance) and step.record.condition == MEMBER_DOWN:
+        purpose = Purpose.BROKEN_CONTROL_PLANE
+        # Its pods may still run, but a missing hook never kept a broken control plane.
+        is_silent = problem is None or is_silent
+    elif isinstance(step, Cordon) and step.for_flapping:
+        purpose = Purpose.FLAPPING
+    elif serves:
+        purpose = Purpose.NODE_CONDITION
+    elif problem and problem.symptom is Symptom.IMPAIRED:
+        purpose = Purpose.FAILED_STATUS_CHECKS
+    else:
+        purpose = Purpose.DOWN
+    is_cordoned = node is not None and node.unschedulable and not isinstance(step, Cordon)
+    return Disruption(
+        purpose,
+        facts.instance_id,
+        node,
+        group,
+        now,
+        terminates=plan.repair_action is RepairAction.REPLACE,
+        is_drained=serves and is_cordoned and facts.draining_for_reboot_since is not None,
+        is_silent=is_silent,
+    )

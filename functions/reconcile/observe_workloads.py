@@ -1,0 +1,117 @@
+"""Read what the gate must know for some disruptions of one group. Nothing is decided here.
+
+The caller has read the Nodes already. This adds one list of PersistentVolumes, one of PDBs, and
+the pods of each machine that is asked about, each only if a question needs it.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from dataclasses import replace
+from datetime import datetime, timedelta
+
+from functions.domain.alert_texts import repair_exhausted
+from functions.domain.facts import Absent, Unknown, read_or_unknown
+from functions.domain.gate import UNREAD_FOR, Denial, Disruption, Gate, Question
+from functions.domain.outdated import means_no_template
+from functions.domain.resources import Group, InstanceId
+from functions.domain.restrictions import Restrictions
+from functions.domain.volumes import are_disposable
+from functions.domain.workloads import Workloads
+from functions.errors import ConfigurationError, RetryableError
+from functions.reconcile.cluster_snapshot import ClusterSnapshot, has_terminate_hook
+from functions.reconcile.ports import Ports
+
+# A launch that has failed longer ago says little about EC2's capacity now.
+_FAILED_LAUNCH_COUNTS_FOR = timedelta(minutes=30)
+
+
+def read_gate(
+    asked: Sequence[Disruption], restrictions: Restrictions, cluster: ClusterSnapshot, ports: Ports
+) -> Gate:
+    """Return the gate for these disruptions. If their workloads cannot be read, they are Unknown.
+
+    Raises RetryableError if anything else cannot be read.
+    """
+    if cluster.read_error:
+        raise RetryableError(cluster.read_error)
+    now, questions = restrictions.at, {question for one in asked for question in one.questions}
+    has_hook = Question.HOOK not in questions or has_terminate_hook(asked[0].group, ports)
+    gate = Gate(restrictions, cluster.workers, None, has_hook)
+    if Question.READ not in questions:
+        return gate
+    workloads = read_or_unknown(lambda: read_workloads(asked, cluster, ports, now=now))
+    unread_since = {}
+    for machine in (one.machine for one in asked if one.may_go_on_unread):
+        if isinstance(workloads, Unknown) and (since := _unread_since(machine, ports, now)):
+            unread_since[machine] = since
+    return replace(gate, workloads=workloads, unread_since=unread_since)
+
+
+def note_if_unread(machine: InstanceId, denial: Denial, ports: Ports, *, now: datetime) -> None:
+    """Record when the gate first lacked the machine's workloads."""
+    if denial.question is Question.READ:
+        ports.store.acquire_once(f"workloads-unread#{machine}", now=now, within=2 * UNREAD_FOR)
+
+
+def _unread_since(machine: InstanceId, ports: Ports, now: datetime) -> datetime | None:
+    """Return None also if Regrow has left the machine to the operator. No failure undoes that."""
+    if ports.store.flag_set_at(repair_exhausted(machine, "").key, now=now):
+        return None
+    return ports.store.flag_set_at(f"workloads-unread#{machine}", now=now)
+
+
+def read_workloads(
+    asked: Sequence[Disruption],
+    cluster: ClusterSnapshot,
+    ports: Ports,
+    *,
+    now: datetime,
+    known: Workloads | None = None,
+) -> Workloads:
+    """Read the workloads. `known` has the volumes and PDBs if the caller has read them.
+
+    Raises RetryableError if a call fails.
+    """
+    kubernetes = ports.kubernetes
+    questions = {question for one in asked for question in one.questions}
+    found = known or Workloads(
+        cluster.workers,
+        volumes=kubernetes.volumes() if Question.DATA in questions else None,
+        budgets=kubernetes.exhausted_budgets() if Question.BUDGETS in questions else {},
+    )
+    nodes = {one.machine: one.node for one in asked if one.node}
+    read = [
+        machine
+        for machine, node in nodes.items()
+        if Question.PLACEMENT in questions or found.has_local_volumes(node)
+    ]
+    with ports.thread_pool(8) as pool:
+        pods = pool.map(kubernetes.pods_on, [nodes[machine].name for machine in read])
+        by_machine = dict(zip(read, pods, strict=True))
+    found = replace(found, pods={one.machine: by_machine.get(one.machine, ()) for one in asked})
+    if Question.REPLICAS in questions and are_disposable(asked[0].group):
+        local = (one for machine in read for one in found.local_volumes(machine, nodes[machine]))
+        namespaces = sorted({volume.namespace for volume in local})
+        neighbours = tuple(pod for name in namespaces for pod in kubernetes.pods_in(name))
+        found = replace(found, neighbours=neighbours)
+    if Question.LAUNCH in questions:
+        found = replace(found, launch_obstacle=_launch_obstacle(asked[0].group, ports, now))
+    return found
+
+
+def _launch_obstacle(group: Group, ports: Ports, now: datetime) -> str | None:
+    """Return why the group is known to be unable to launch. A missing permission is no obstacle."""
+    try:
+        for image in ports.launch_templates.launches(group).images:
+            if isinstance(ports.ec2.image_tags(image), Absent):
+                return f"the image {image} of {group.name} is gone"
+        error = ports.autoscaling.launch_error(group.name, since=now - _FAILED_LAUNCH_COUNTS_FOR)
+    except ConfigurationError as denied:
+        ports.log.info("launches_unread", group=group.name, reason=str(denied))
+        return None
+    except RetryableError as failure:
+        if means_no_template(str(failure)):
+            return f"the launch template of {group.name} is gone"
+        raise
+    return error and f"the last launch of {group.name} has failed ({error})"

@@ -1,0 +1,63 @@
+"""Plan the drain of a worker that a renewal has cordoned while it is still in service.
+
+Its PDBs allowed no eviction, but some operators open them as soon as the Node is cordoned. This
+drain only evicts: whatever the settings say, it deletes no pod. The renewal ends it at the
+deadline; see `renewal/next_workers.py`.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from dataclasses import replace
+from datetime import datetime, timedelta
+
+from functions.domain.assess import Verdict
+from functions.domain.drain_policy import DrainPolicy
+from functions.domain.facts import Facts, Unknown
+from functions.domain.resources import Node, Pod
+from functions.reconcile.plan import LATER, SOON, Requeue, Step
+from functions.reconcile.plans.drain import (
+    FAST_REQUEUE_PERIOD,
+    REQUESTS_END_WITHIN,
+    DrainSchedule,
+    deregister,
+    evict_or_delete,
+    open_requests,
+    waiting_for,
+)
+from functions.reconcile.plans.pod_eviction import EvictionPlan, plan_eviction
+
+# The launch hook of the successor must outlast this drain.
+_LONGEST = timedelta(hours=1)
+_REASON = "a renewal drains it before it is terminated"
+
+
+def deadline_of(policy: DrainPolicy) -> timedelta:
+    return min(policy.deadline, _LONGEST)
+
+
+def eviction_of(pods: Iterable[Pod], node: Node, policy: DrainPolicy, at: datetime) -> EvictionPlan:
+    since = node.cordoned_since(at)
+    return plan_eviction(pods, replace(policy, evict=True), overdue=False, at=at, since=since)
+
+
+def is_empty(eviction: EvictionPlan) -> bool:
+    """Return whether only pods are left that the drain in the terminate hook would keep too."""
+    return {pod for pod, _ in eviction.kept}.issuperset(eviction.waited_for)
+
+
+def plan_drain_first(verdict: Verdict, facts: Facts, policy: DrainPolicy) -> tuple[Step, ...]:
+    node, since, now = facts.node, facts.draining_since, facts.observed_at
+    if not isinstance(node, Node) or since is None:
+        return ()
+    verdict = replace(verdict, reason=_REASON)
+    schedule = DrainSchedule(since + min(deadline_of(policy) / 3, REQUESTS_END_WITHIN))
+    if wait_reason := open_requests(facts, schedule):
+        return (*deregister(verdict, facts), Requeue(SOON, wait_reason))
+    if isinstance(facts.pods, Unknown):
+        return (Requeue(LATER, facts.pods.reason),)
+    eviction = eviction_of(facts.pods, node, policy, now)
+    if is_empty(eviction):
+        return (Requeue(LATER, "it is drained, and waits for its renewal"),)
+    after = SOON if now - since < FAST_REQUEUE_PERIOD else LATER
+    return (*evict_or_delete(node, eviction, verdict, after), Requeue(after, waiting_for(eviction)))
