@@ -43,12 +43,19 @@ class SilentHosts:
 
     `to_mark` has the time in each Lease before the probes, because a renewal stops the mark.
     `unanswered` has the time that each Lease had when its host first missed a probe.
+    `blocked` has the machines that have renewed their Lease twice since they last answered one.
     """
 
     at: datetime
     nodes: tuple[str, ...]
     to_mark: Mapping[str, datetime]
     unanswered: Mapping[str, datetime] = field(default_factory=dict)
+    blocked: Mapping[str, InstanceId] = field(default_factory=dict)
+
+    @property
+    def kept_for(self) -> timedelta:
+        """Return how long to store this. Blocked hosts must outlast an outage of the API server."""
+        return timedelta(hours=1) if self.blocked else timedelta(minutes=1)
 
 
 @dataclass(frozen=True)
@@ -87,14 +94,13 @@ class PodMarks:
 class ProbeChoice:
     """Which workers a check probes.
 
-    `candidates` has no host with a silent Lease, because that gets the slower probes, which also
-    move its pods. The `blocked` ones have renewed their Lease twice since they last answered a
-    probe. A probe of those costs its timeout, so they are `retried` only twice a minute.
+    `probed` has no host with a silent Lease, because that gets the slower probes, which also move
+    its pods. A probe of a blocked host costs its timeout, so those are `retried` only twice a
+    minute. `blocked` has what earlier checks have found, without the machines that are gone.
     """
 
-    candidates: tuple[Host, ...]
     probed: tuple[Host, ...]
-    blocked: frozenset[str]
+    blocked: Mapping[str, InstanceId]
     retried: tuple[Host, ...]
 
     @classmethod
@@ -106,20 +112,35 @@ class ProbeChoice:
         last: SilentHosts | None,
         now: datetime,
     ) -> ProbeChoice:
-        blocked = frozenset(
-            name
-            for name, first in (last.unanswered if last else {}).items()
-            if renewed_at.get(name, first) - first >= _TWO_RENEWALS
-        ).difference(one.lease.node_name for one in late)
-        with_silent_lease = {one.lease.node_name for one in late if one.is_silent}
-        candidates = tuple(host for host in workers if host.node_name not in with_silent_lease)
+        machines = {host.node_name: host.instance for host in workers}
+        blocked = {
+            name: machine
+            for name, machine in (last.blocked if last else {}).items()
+            if name in renewed_at and machines.get(name, machine) == machine
+        }
+        skipped = {one.lease.node_name for one in late if one.is_silent}.union(blocked)
         is_due = last is None or last.at.timestamp() // _RETRY_S != now.timestamp() // _RETRY_S
         return cls(
-            candidates,
-            tuple(host for host in candidates if host.node_name not in blocked),
+            tuple(host for host in workers if host.node_name not in skipped),
             blocked,
-            tuple(host for host in candidates if is_due and host.node_name in blocked),
+            tuple(host for host in workers if is_due and host.node_name in blocked),
         )
+
+    def blocked_after(
+        self,
+        probes: Mapping[str, Probe],
+        unanswered: Mapping[str, datetime],
+        renewed_at: Mapping[str, datetime],
+    ) -> dict[str, InstanceId]:
+        """Add the hosts that have renewed twice without an answer, and remove those that answer."""
+        answering = {one.node_name for one in self.retried if probes[one.address] is Probe.ANSWERED}
+        renewing = {
+            name for name, at in unanswered.items() if renewed_at[name] - at >= _TWO_RENEWALS
+        }
+        kept = {name: machine for name, machine in self.blocked.items() if name not in answering}
+        return kept | {
+            one.node_name: one.instance for one in self.probed if one.node_name in renewing
+        }
 
 
 def witnesses(

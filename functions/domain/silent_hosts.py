@@ -15,6 +15,7 @@ from datetime import datetime
 from enum import Enum
 
 from functions.domain.circuit_breaker import (
+    OPEN_FOR,
     CircuitBreaker,
     InstanceHealth,
     Limits,
@@ -40,6 +41,8 @@ class Probe(Enum):
     SILENT = "silent"
     # The attempt has failed in a way that says nothing about the machine.
     FAILED = "failed"
+    # The machine is silent, but it was so too while its kubelet still reported.
+    BLOCKED = "blocked"
 
 
 @dataclass(frozen=True)
@@ -109,6 +112,26 @@ def common_cause(
     return None
 
 
+def blocked_zone_breakers(
+    machines: Collection[InstanceHealth], blocked: Set[InstanceId], at: datetime
+) -> tuple[CircuitBreaker, ...]:
+    """Return a circuit breaker for each small zone whose outage blocked probes may hide.
+
+    Both of its machines are unhealthy. With three or more, the zone's usual circuit breaker opens.
+    """
+    breakers = []
+    for zone in sorted({one.zone for one in machines if one.instance in blocked}):
+        there = [one for one in machines if one.zone == zone]
+        unhealthy = {one.instance for one in there if one.is_unhealthy}
+        if len(unhealthy) == 2 and unhealthy & blocked and all(one.is_unavailable for one in there):
+            reason = (
+                f"both machines in {zone} are unhealthy, and blocked probes cannot show whether "
+                "the zone has an outage"
+            )
+            breakers.append(CircuitBreaker(f"zone {zone}", reason, at + OPEN_FOR))
+    return tuple(breakers)
+
+
 def controls_for(
     silent: InstanceHealth, machines: Collection[InstanceHealth]
 ) -> tuple[InstanceId, ...]:
@@ -136,6 +159,8 @@ def hear_probes(
         return Testimony("its group has no healthy machine to compare with")
     if all(probes[control] is not Probe.ANSWERED for control in controls):
         return Testimony("no healthy machine of its group answers either", lacks_witness=True)
+    if probes[machine] is Probe.BLOCKED:
+        return Testimony("it answered no probe while its kubelet still reported either")
     return Testimony("it does not answer, but others of its group do", is_unreachable=True)
 
 

@@ -128,6 +128,8 @@ class ClusterSnapshot:
     kubernetes_error: str | None = None
     # When the sweep first saw each of the `sightings`. Only `with_memory` reads this.
     first_seen: Mapping[str, datetime] = field(default_factory=dict)
+    # The machines that block probes. Only `with_memory` reads this, if several are unhealthy.
+    blocked: frozenset[InstanceId] = frozenset()
     # False if an optional part could not be read, such as the Spot interruptions.
     is_complete: bool = True
     # The table has a renewal that needs a pass.
@@ -383,6 +385,10 @@ def with_memory(cluster: ClusterSnapshot, ports: Ports, *, now: datetime) -> Clu
     first_seen = {}
     if not isinstance(stored, Unknown):
         first_seen = {key: stored.get(key, now) for key in cluster.sightings}
+    if len(cluster.unhealthy) > 1:
+        found = read_or_unknown(lambda: ports.store.silent_hosts(now=now))
+        if found and not isinstance(found, Unknown):
+            cluster = replace(cluster, blocked=frozenset(found.blocked.values()))
     return replace(cluster, groups=tuple(groups), first_seen=first_seen)
 
 

@@ -49,15 +49,21 @@ def check_hosts(
     probes = probe(*choice.probed, *choice.retried)
     unanswered = {
         host.node_name: earlier.get(host.node_name, renewed_at[host.node_name])
-        for host in choice.candidates
+        for host in choice.probed
         if probes.get(host.address) is not Probe.ANSWERED
     }
-    if machines := [host.instance for host in choice.retried if host.node_name in unanswered]:
-        notify_if_lasting(ports, _blocked(machines), now=clock(), lasting=FAILING_FOR)
+    blocked = choice.blocked_after(probes, unanswered, renewed_at)
     late_nodes = {one.lease.node_name for one in late}
+    reporting = blocked.keys() - late_nodes
+    if machines := [host.instance for host in choice.retried if host.node_name in reporting]:
+        notify_if_lasting(ports, _blocked(machines), now=clock(), lasting=FAILING_FOR)
+    recently_late = {one.lease.node_name for one in late if one.is_recent}
     lately_silent = {one.lease.node_name for one in late if one.is_silent and one.is_recent}
-    if suspects := still_silent(choice.probed, choice.probed, probes):
-        silent = [*suspects, *(host for host in workers if host.node_name in lately_silent)]
+    unblocked = [host for host in choice.probed if host.node_name not in blocked]
+    if suspects := still_silent(unblocked, unblocked, probes):
+        # Blocked hosts with a late Lease may share the cause, so they count against the limit.
+        also_silent = lately_silent | (blocked.keys() & recently_late)
+        silent = [*suspects, *(host for host in workers if host.node_name in also_silent)]
         undone = ports.store.undone_marks(now=clock())
         suspects = may_be_marked(
             suspects, silent, late_nodes, undone, size=len(workers), now=clock()
@@ -66,12 +72,13 @@ def check_hosts(
     for _ in range(QUICK_PROBES - 1):
         if suspects:
             suspects = still_silent(suspects, others, probe(*suspects, *others))
-    if not (suspects or lately_silent or choice.retried or unanswered != earlier):
+    has_changed = unanswered != earlier or blocked != (last.blocked if last else {})
+    if not (suspects or lately_silent or choice.retried or has_changed):
         return
     now = clock()
     to_mark = {host.node_name: renewed_at[host.node_name] for host in suspects}
-    nodes = tuple(sorted(unanswered.keys() - choice.blocked | late_nodes))
-    ports.store.save_silent_hosts(SilentHosts(now, nodes, to_mark, unanswered))
+    nodes = tuple(sorted(unanswered.keys() - blocked.keys() | late_nodes))
+    ports.store.save_silent_hosts(SilentHosts(now, nodes, to_mark, unanswered, blocked))
     if suspects:
         reason = "it answers no probe, but others of its group do"
         ports.queues.enqueue_now(
@@ -87,8 +94,9 @@ def check_hosts(
 def _blocked(machines: Sequence[InstanceId]) -> AlertMessage:
     text = (
         f"The kubelets of {len(machines)} workers report, but their hosts answer no probe, such as "
-        f"{names(machines[:5])}. So Regrow cannot tell whether they crash, and does not mark their "
-        f"pods quickly. Let their security groups admit the functions to TCP port {KUBELET_PORT}."
+        f"{names(machines[:5])}. So Regrow cannot tell whether they crash, and neither marks nor "
+        "moves their pods early. Let their security groups admit the functions to TCP port "
+        f"{KUBELET_PORT}."
     )
     subject = "Regrow cannot probe some workers"
     return AlertMessage("probe-blocked", subject, text, DAY, WARNING, Recurrence(THE_CLUSTER))

@@ -189,8 +189,18 @@ def request_moves(
 def probe_machines(
     addresses: Mapping[InstanceId, str | None], ports: Ports
 ) -> dict[InstanceId, Probe]:
+    """Probe these machines. The silence of a host that is known to block probes is BLOCKED.
+
+    Raises RetryableError if the table cannot say which hosts do.
+    """
     answers = ports.kubernetes.probe_kubelets([one for one in addresses.values() if one])
-    return {one: answers.get(address or "", Probe.FAILED) for one, address in addresses.items()}
+    probes = {one: answers.get(address or "", Probe.FAILED) for one, address in addresses.items()}
+    silent = {one for one, probe in probes.items() if probe is Probe.SILENT}
+    # A Lease counts as silent only after a recent reading, so the last one gives the time.
+    readings = ports.store.lease_readings() if silent else ()
+    found = ports.store.silent_hosts(now=readings[-1].at) if readings else None
+    blocked = silent.intersection(found.blocked.values()) if found else ()
+    return probes | dict.fromkeys(blocked, Probe.BLOCKED)
 
 
 def _hear(

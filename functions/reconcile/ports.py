@@ -667,7 +667,7 @@ class Table(Protocol):
     def save_hosts(self, hosts: Iterable[Host], *, now: datetime, within: timedelta) -> None: ...
 
     def silent_hosts(self, *, now: datetime) -> SilentHosts | None:
-        """Return what a check has saved within the last minute."""
+        """Return what a check has last saved, or None if its time is over."""
 
     def save_silent_hosts(self, found: SilentHosts) -> None: ...
 

@@ -5,13 +5,13 @@ What happens to a machine is decided in its own pass, which reads more.
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator
+from collections.abc import Collection, Iterable, Iterator
 from dataclasses import dataclass, replace
 from datetime import datetime
 
 from functions.control_planes.plans.control_plane import needs_pass
 from functions.domain.assess import Verdict, VerdictKind, assess, missing_capacity
-from functions.domain.circuit_breaker import CircuitBreaker, find_open_breakers
+from functions.domain.circuit_breaker import CircuitBreaker, InstanceHealth, find_open_breakers
 from functions.domain.etcd import may_be_unhealthy
 from functions.domain.facts import (
     Absent,
@@ -26,6 +26,7 @@ from functions.domain.policy import Policy
 from functions.domain.renewal_tags import read_renewal_tags
 from functions.domain.requests import ALL_CONTROL_PLANES, ALL_RENEWALS, ReconcileRequest
 from functions.domain.resources import STANDALONE, InstanceId, Node, Role
+from functions.domain.silent_hosts import blocked_zone_breakers
 from functions.reconcile.cluster_snapshot import ClusterSnapshot, control_planes, facts_of
 from functions.reconcile.planner import make_plan
 from functions.reconcile.plans.dead import needs_slot
@@ -86,7 +87,7 @@ def find_work(
         )
     control_plane_ids = frozenset(control_planes(cluster))
     assessed = tuple(_assess_all(cluster, name, policy, control_plane_ids, now))
-    opened = find_open_breakers(cluster.instance_health, policy.limits, now)
+    opened = _open_breakers(cluster.instance_health, cluster, policy, now)
     breakers = (*cluster.zone_breakers(now), *opened, *cluster.breakers)
     elsewhere = [m for m in cluster.instance_health if not cluster.is_in_impaired_zone(m.instance)]
     unblocked = [
@@ -118,9 +119,18 @@ def find_work(
         (*requests, *_renewal_request(cluster, policy, now)),
         new_records,
         open_breakers=opened,
-        unexplained_breakers=find_open_breakers(elsewhere, policy.limits, now),
+        unexplained_breakers=_open_breakers(elsewhere, cluster, policy, now),
         stuck=find_stuck(assessed, nodes_ready, cluster),
         workers_needing_pass=frozenset(facts.instance_id for facts, _, _ in needing_pass),
+    )
+
+
+def _open_breakers(
+    machines: Collection[InstanceHealth], cluster: ClusterSnapshot, policy: Policy, now: datetime
+) -> tuple[CircuitBreaker, ...]:
+    return (
+        *find_open_breakers(machines, policy.limits, now),
+        *blocked_zone_breakers(machines, cluster.blocked, now),
     )
 
 

@@ -2,7 +2,7 @@
 
 said  lease-readings        the highest version of all Leases, at each recent check
 said  hosts                 the hosts that the last sweep has seen
-said  silent-hosts          the hosts that the last check has found silent
+said  silent-hosts          the hosts that the last check has found silent or blocked
 said  undone#INSTANCE#TIME  a host that came back after its pods were marked
 """
 
@@ -64,7 +64,7 @@ class HostStore:
         return from_json(SilentHosts, text) if text else None
 
     def save_silent_hosts(self, found: SilentHosts) -> None:
-        self._pack("silent-hosts", to_json(found), found.at, timedelta(minutes=1))
+        self._pack("silent-hosts", to_json(found), found.at, found.kept_for)
 
     def undone_marks(self, *, now: datetime) -> tuple[Undone, ...]:
         return tuple(

@@ -65,6 +65,14 @@ def test_silent_hosts_are_kept_for_a_minute_and_undone_marks_for_an_hour(clients
     assert store.undone_marks(now=NOW + timedelta(hours=1)) == ()
 
 
+def test_blocked_hosts_are_kept_for_an_hour(clients):
+    store = StateStore(clients("dynamodb"), table=a_table(clients))
+    found = SilentHosts(NOW, (), {}, blocked={"ip-10-0-0-1": ONE})
+    store.save_silent_hosts(found)
+    assert store.silent_hosts(now=NOW + timedelta(minutes=59)) == found
+    assert store.silent_hosts(now=NOW + timedelta(hours=1)) is None
+
+
 def test_a_lease_is_read_with_its_version_and_duration():
     spec = {"renewTime": RENEWED, "leaseDurationSeconds": 120}
     numeric = {"metadata": {"name": ONE, "resourceVersion": "71"}, "spec": spec}

@@ -365,7 +365,7 @@ class FakeTable(FakeService):
     def silent_hosts(self, *, now):
         with self.call("silent_hosts") as world:
             found = world.silent_hosts
-            return found if found and now - found.at < timedelta(minutes=1) else None
+            return found if found and now - found.at < found.kept_for else None
 
     def save_silent_hosts(self, found):
         with self.call("save_silent_hosts") as world:
