@@ -17,7 +17,8 @@
 - **A machine that Regrow has drained and rebooted** stays unhealthy until it is back. So does
   a flapping machine during the drain for its repair.
 
-Nothing counts from before the last start of the machine.
+Nothing counts from before the last start of the machine. Times that the machine has written are
+converted to Regrow's clock; see `clock_offset`.
 """
 
 from __future__ import annotations
@@ -32,6 +33,7 @@ from functions.domain.repair_policy import (
     ConditionRule,
     FailedStatusCheck,
     HealthProblem,
+    RepairRecord,
     Symptom,
 )
 from functions.domain.resources import AGENT_CONDITIONS, Condition, Instance, InstanceState, Node
@@ -40,6 +42,8 @@ from functions.domain.resources import AGENT_CONDITIONS, Condition, Instance, In
 LEASE_TIMEOUT = timedelta(seconds=40)
 # Regrow's agent and the node-problem-detector repeat their conditions every 5 minutes.
 CONDITION_VALID_FOR = timedelta(minutes=15)
+# The Lease of a machine with the right time is up to 10 s old, and reading it takes time too.
+_CLOCK_TOLERANCE = timedelta(seconds=15)
 _RUNTIME_ERRORS = ("container runtime", "pleg", "runtime is down", "runtimeready")
 _READY = "Ready"
 _SET_BY_ADMINISTRATOR = (
@@ -146,6 +150,31 @@ def agent_silent_since(node: Node) -> datetime | None:
     return last_report if silent_for >= CONDITION_VALID_FOR else None
 
 
+def clock_offset(node: Node, renewed_at: object, now: datetime) -> timedelta:
+    """Return how far the machine's clock is ahead of Regrow's, zero if it is right or unknown.
+
+    Until the controller manager sets Ready to Unknown, the kubelet has just renewed its Lease. So
+    the Lease shows the machine's time. Its age only makes a condition seem some seconds younger.
+    """
+    is_silent = node.readiness is not None and node.readiness.status == "Unknown"
+    if is_silent or not isinstance(renewed_at, datetime):
+        return timedelta(0)
+    offset = renewed_at - now
+    return offset if abs(offset) > _CLOCK_TOLERANCE else timedelta(0)
+
+
+def with_future_renewal(record: RepairRecord, problem: HealthProblem, facts: Facts) -> RepairRecord:
+    """Note the Lease of a silent kubelet if its time is in the future.
+
+    Otherwise the kubelet would seem to be back when Regrow's clock reaches that time.
+    """
+    renewed_at = facts.lease_renewed_at
+    if problem.condition or not isinstance(renewed_at, datetime):
+        return record
+    is_future = renewed_at - facts.observed_at > _CLOCK_TOLERANCE
+    return replace(record, future_renewal=renewed_at) if is_future else record
+
+
 def kubelet_silent_for(facts: Facts) -> timedelta:
     """Return for how long the kubelet of a running machine has been silent.
 
@@ -180,7 +209,8 @@ def _kubelet_failure(facts: Facts) -> _KubeletFailure | None:
     """Return the failure of the kubelet, None if it works or its state is unknown.
 
     A Node that is not Ready counts only after the failure has lasted for LEASE_TIMEOUT, or if
-    Regrow has seen this failure before. A missing Node counts at once.
+    Regrow has seen this failure before. A missing Node counts at once. So does a failure that the
+    kubelet dates in the future, because its clock was set back since.
     """
     instance = facts.instance
     if not isinstance(instance, Instance):
@@ -194,6 +224,8 @@ def _kubelet_failure(facts: Facts) -> _KubeletFailure | None:
     failure = _unready_node(facts, facts.node, instance)
     if failure is None:
         return None
+    if failure.condition and failure.since - facts.observed_at > _CLOCK_TOLERANCE:
+        return replace(failure, since=facts.observed_at)
     record = facts.repair_record
     is_known = (
         record and not record.healthy_since and record.condition == failure.condition == _READY
@@ -212,14 +244,14 @@ def _unready_node(facts: Facts, node: Node, instance: Instance) -> _KubeletFailu
         return None
     if ready.status not in ("False", "Unknown"):
         return None
-    since = max(ready.since, instance.launched_at)
+    since = max(_on_own_clock(ready.since, facts), instance.launched_at)
     not_ready = f"its Node has not been Ready since {_time(ready.since)}"
     details = f"{not_ready} ({ready.reason}: {ready.message})"
     if ready.status == "False":
         blamed = f"{ready.reason} {ready.message}".lower()
         runtime_failed = any(error in blamed for error in _RUNTIME_ERRORS)
         return _KubeletFailure(since, (details,), _READY, runtime_failed)
-    renewed_at = _last_lease_renewal(facts)
+    renewed_at = last_lease_renewal(facts)
     if renewed_at is None:
         return _KubeletFailure(since, (details, "it has no valid lease"))
     lease_age = facts.observed_at - renewed_at
@@ -253,9 +285,10 @@ def _configured_conditions(facts: Facts) -> _KubeletFailure | None:
     )
     newest = facts.observed_at + LEASE_TIMEOUT
     found = [
-        (condition.type, max(condition.since, launched_at), rule)
+        (condition.type, max(_on_own_clock(condition.since, facts), launched_at), rule)
         for condition, rule in _conditions_with_rules(facts)
-        if condition.since and condition.heartbeat_at and oldest < condition.heartbeat_at <= newest
+        if condition.since and condition.heartbeat_at
+        if oldest < _on_own_clock(condition.heartbeat_at, facts) <= newest
     ]
     if not found:
         return None
@@ -302,16 +335,24 @@ def _drained_for_flapping(facts: Facts) -> HealthProblem | None:
     return HealthProblem(Symptom.SILENT, record.since, evidence, works_now=True)
 
 
-def _last_lease_renewal(facts: Facts) -> datetime | None:
+def _on_own_clock(written_at: datetime, facts: Facts) -> datetime:
+    """Convert the time in a condition of the machine's Node to Regrow's clock."""
+    if not isinstance(facts.node, Node):
+        return written_at
+    return written_at - clock_offset(facts.node, facts.lease_renewed_at, facts.observed_at)
+
+
+def last_lease_renewal(facts: Facts) -> datetime | None:
     """Return when the kubelet last renewed its Lease, None if unknown.
 
-    A time in the future does not count, because it comes from a wrong clock.
+    A time that is or was in the future does not count, because it comes from a wrong clock.
     """
     renewed_at = facts.lease_renewed_at
     latest_plausible = facts.observed_at + LEASE_TIMEOUT
     if not isinstance(renewed_at, datetime) or renewed_at > latest_plausible:
         return None
-    return renewed_at
+    record = facts.repair_record
+    return None if record and record.future_renewal == renewed_at else renewed_at
 
 
 def _missing_node(facts: Facts, instance: Instance) -> _KubeletFailure | None:

@@ -153,6 +153,7 @@ class RepairRecord:
     is when the machine recovered. `condition` is that of the last problem that had one.
     `reboot` is set from the reboot of a drained machine until that machine is healthy.
     `flapping` is set from the second failure in a row.
+    `future_renewal` is the time in the Lease of its silent kubelet, if a fast clock has written it.
     """
 
     instance: InstanceId
@@ -163,6 +164,7 @@ class RepairRecord:
     condition: str = ""
     reboot: PendingReboot | None = None
     flapping: Flapping | None = None
+    future_renewal: datetime | None = None
 
     def is_recent(self, at: datetime) -> bool:
         """Return whether the machine is unhealthy, or was so within FORGET_ATTEMPTS_AFTER."""

@@ -94,7 +94,7 @@ def _long_waits(
     seen_since = cluster.first_seen.get(
         sighting(facts.instance_id, SHUTTING_DOWN), facts.observed_at
     )
-    stopping_for = max(facts.observed_at - seen_since, min(_not_ready_for(facts), drained_for))
+    stopping_for = max(facts.observed_at - seen_since, min(_silent_for(facts), drained_for))
     if facts.is_stopping and stopping_for >= STUCK_AFTER:
         yield "have been shutting down for an hour", _by_force(facts)
     member = verdict.member
@@ -164,10 +164,13 @@ def _wait_of_case(
         yield "are dead and not replaced", reason
 
 
-def _not_ready_for(facts: Facts) -> timedelta:
-    """Return for how long the Node has not been Ready. Without a Node or a time, that is zero."""
+def _silent_for(facts: Facts) -> timedelta:
+    """Return for how long the Node's condition Ready has been Unknown, zero if it is not.
+
+    The controller manager dates that status. The others have the time of the machine's clock.
+    """
     readiness = facts.node.readiness if isinstance(facts.node, Node) else None
-    if readiness is None or readiness.since is None or readiness.status == "True":
+    if readiness is None or readiness.since is None or readiness.status != "Unknown":
         return timedelta(0)
     return facts.observed_at - readiness.since
 

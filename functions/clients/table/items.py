@@ -133,6 +133,7 @@ def repair_record_of(item: Item) -> RepairRecord:
         condition=item.get("condition", ""),
         reboot=PendingReboot(item.get("boot_id", ""), reboot_until) if reboot_until else None,
         flapping=_flapping(item) if "failures" in item else None,
+        future_renewal=_time_or_none(item, "future_renewal"),
     )
 
 
@@ -143,7 +144,7 @@ def _flapping(item: Item) -> Flapping:
         item["failures"],
         timeout or None,
         bool(item.get("flapping_replaces")),
-        _time(item, "postponed_until") if "postponed_until" in item else None,
+        _time_or_none(item, "postponed_until"),
     )
 
 
@@ -158,7 +159,6 @@ def repair_record_attributes(record: RepairRecord) -> Item:
     attempts = [f"{attempt.action.value}@{attempt.at.isoformat()}" for attempt in record.attempts]
     flapping = record.flapping
     timeout = flapping.reboot_timeout if flapping else None
-    postponed_until = flapping.postponed_until if flapping else None
     return {
         "group": record.group,
         "since": record.since.isoformat(),
@@ -171,7 +171,8 @@ def repair_record_attributes(record: RepairRecord) -> Item:
         "failures": flapping.failures if flapping else None,
         "reboot_timeout_s": int(timeout.total_seconds()) if timeout else None,
         "flapping_replaces": 1 if flapping and flapping.replaces else None,
-        "postponed_until": postponed_until.isoformat() if postponed_until else None,
+        "postponed_until": _text_or_none(flapping.postponed_until if flapping else None),
+        "future_renewal": _text_or_none(record.future_renewal),
     }
 
 

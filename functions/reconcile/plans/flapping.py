@@ -15,7 +15,7 @@ from datetime import datetime, timedelta
 from functions.domain.assess import Verdict, claimed_roles
 from functions.domain.durations import duration_text
 from functions.domain.facts import Facts
-from functions.domain.health import LEASE_TIMEOUT
+from functions.domain.health import LEASE_TIMEOUT, last_lease_renewal
 from functions.domain.planned_reboots import is_planned
 from functions.domain.policy import Policy
 from functions.domain.printable import command_line
@@ -59,7 +59,7 @@ def count_failure(record: RepairRecord, problem: HealthProblem, facts: Facts) ->
     if is_planned(problem, record, facts):
         return replace(record, flapping=None)
     if not last.healthy_since:
-        renewed_at = facts.lease_renewed_at
+        renewed_at = last_lease_renewal(facts)
         if problem.condition or last.condition or not isinstance(renewed_at, datetime):
             return record
         if not last.since + LEASE_TIMEOUT < renewed_at <= facts.observed_at:

@@ -14,6 +14,7 @@ from functions.domain.assess import Verdict, claimed_roles
 from functions.domain.condition_rules import has_rule_tag
 from functions.domain.facts import Facts, Unknown
 from functions.domain.fast_replace import expects_failed_checks, is_dead_host, without_default_wait
+from functions.domain.health import with_future_renewal
 from functions.domain.planned_reboots import longer_wait
 from functions.domain.policy import Policy
 from functions.domain.printable import command_line
@@ -81,7 +82,7 @@ def plan_repair(
             return (*recovery, Requeue(SOON, verdict.reason))
         return plan_flapping_repair(verdict, facts, policy)
     record = _record_of(problem, facts, group.name if group else STANDALONE)
-    record = count_failure(record, problem, facts)
+    record = with_future_renewal(count_failure(record, problem, facts), problem, facts)
     if record.reboot and facts.observed_at < record.reboot.until:
         return (Requeue(LATER, verdict.reason),)
     steps: list[Step] = []

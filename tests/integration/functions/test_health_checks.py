@@ -382,6 +382,7 @@ DOUBTS = [
             for n, rung in enumerate((*RepairAction, RepairAction.REPLACE))
         ),
         healthy_since=RENEWED_AT + timedelta(hours=1),
+        future_renewal=RENEWED_AT + timedelta(hours=2, microseconds=1),
     ),
 ]
 

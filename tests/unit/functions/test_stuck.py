@@ -143,8 +143,9 @@ def test_a_machine_that_ec2_cannot_end_is_reported_after_an_hour(
     assert all(f"aws ec2 {command} --force --instance-ids {ONE}\n" in text for text in texts)
 
 
-def test_an_ending_machine_with_an_active_kubelet_is_not_reported_as_hanging() -> None:
-    world = ending(90 * MINUTE, 90 * MINUTE, InstanceState.SHUTTING_DOWN, "True")
+@pytest.mark.parametrize("ready", ["True", "False"])
+def test_a_time_that_its_kubelet_wrote_does_not_show_that_a_shutdown_hangs(ready) -> None:
+    world = ending(90 * MINUTE, 90 * MINUTE, InstanceState.SHUTTING_DOWN, ready)
     sweep_for(world, 1)
     assert world.alerts_in_words == []
 

@@ -72,7 +72,7 @@ def ready(status: str, since_s: float, renewed_s: float | None, **changes: Any) 
         (ready("Unknown", 40, None), 40),
         (ready("False", 39, 5), None),
         (ready("False", 40, 5), 40),
-        (ready("False", 300, 90), 300),
+        (ready("False", 300, 90), 210),
         (facts(node=node(), lease_renewed_at=ago(3600)), None),
         (ready("True", 3600, 3600), None),
         (ready("Unknown", 3600, 39), None),
@@ -90,7 +90,7 @@ def ready(status: str, since_s: float, renewed_s: float | None, **changes: Any) 
         "it has no lease, and has been",
         "reported as not ready, but only briefly",
         "reported as not ready",
-        "reported as not ready, and its lease has just expired",
+        "reported as not ready by a clock that is 90 s slow",
         "its lease is old, but Kubernetes reports no problem",
         "its lease is old by its clock, but Kubernetes gets its updates",
         "unreachable, but its lease is fresh",
@@ -193,6 +193,31 @@ def test_a_reported_condition_counts_only_if_its_group_wants_it_and_it_is_repeat
         None if since_s is None else (Symptom.SILENT, ago(since_s))
     )
     assert kubelet_silent_for(seen) == timedelta(0)
+
+
+@pytest.mark.parametrize("behind_s", [-2700, -180, 0, 180, 2700])
+@pytest.mark.parametrize(("said_s", "since_s"), [(899, 1000), (900, None)])
+def test_the_age_of_a_condition_is_measured_against_the_lease(behind_s, said_s, since_s):
+    seen = signed(1000 + behind_s, said_s + behind_s, lease_renewed_at=ago(behind_s))
+    found = find_problem(seen)
+    assert (found and found.since) == (since_s and ago(since_s))
+
+
+@pytest.mark.parametrize(("launched_s", "counts"), [(20, False), (700, True)])
+def test_the_old_lease_of_a_silent_kubelet_is_not_taken_for_a_slow_clock(launched_s, counts):
+    seen = signed(600, 600, instance=instance(launched_at=ago(launched_s)))
+    unknown = Condition("Ready", "Unknown", since=ago(0))
+    conditions = (unknown, *problem_conditions(seen.node))
+    silent_node = replace(seen.node, ready=False, conditions=conditions)
+    found = find_problem(replace(seen, node=silent_node, lease_renewed_at=ago(35)))
+    assert (found and found.since) == (ago(600) if counts else None)
+
+
+@pytest.mark.parametrize(("written", "renewed"), [(2000, 2999), (2999, 2000)])
+def test_times_of_any_year_cause_no_error(written, renewed):
+    reporting = not_ready(ONE, NOW.replace(year=written), "False")
+    found = find_problem(facts(node=reporting, lease_renewed_at=NOW.replace(year=renewed)))
+    assert instance().launched_at <= found.since <= NOW
 
 
 def test_signs_from_before_the_start_of_the_machine_do_not_count() -> None:
