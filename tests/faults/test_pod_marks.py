@@ -6,7 +6,7 @@ import pytest
 
 from functions.admin.commands import handle
 from functions.admin.incidents import incidents
-from functions.domain.pod_marks import MARKS_ANNOTATION
+from functions.domain.pod_marks import MARKS_ANNOTATION, PodMarks
 from functions.domain.resources import MODE_TAG, Pod, Toleration
 from functions.domain.silent_hosts import MOVE_PODS_TAG
 from functions.errors import KUBERNETES_REFUSES, RetryableError
@@ -245,6 +245,25 @@ def test_a_mark_before_a_reboot_was_not_wrong(has_rebooted):
     drive.run(MINUTE)
     assert marked(world) == QUICK
     assert bool(world.undone_marks) is not has_rebooted
+
+
+@pytest.mark.parametrize("falls_silent_again", [False, True])
+@pytest.mark.parametrize("has_rebooted", [False, True])
+def test_after_a_reboot_only_the_kubelet_makes_a_pod_ready(has_rebooted, falls_silent_again):
+    world, drive = started()
+    world.kubelets_undo_marks = False
+    cut_off_for(world, 12 * SECOND)
+    drive.run(10 * SECOND)
+    if has_rebooted:
+        world.nodes[ONE] = replace(world.nodes[ONE], boot_id="new")
+    if falls_silent_again:
+        while not PodMarks.of(world.nodes[ONE], world.now).returned_at:
+            drive.step()
+        cut_off_for(world, 38 * SECOND)
+    drive.run(3 * MINUTE)
+    assert ("database" in marked(world)) is falls_silent_again
+    assert (f"asking-on-{ONE}" in world.marked) is has_rebooted
+    assert MARKS_ANNOTATION not in world.nodes[ONE].annotations
 
 
 def test_pods_still_move_if_kubernetes_refuses_the_marks():

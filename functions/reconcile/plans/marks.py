@@ -23,8 +23,7 @@ from functions.reconcile.plan import (
 from functions.reconcile.plans.unreachable import has_two_witnesses
 
 _PROBES_HOLD = timedelta(seconds=10)
-# A kubelet compares the status of its pods with the API's every ten seconds. After a reboot, only
-# its own report is true.
+# A kubelet compares the status of its pods with the API's every ten seconds.
 _KUBELET_UNDOES_WITHIN = timedelta(seconds=12)
 # Kubernetes itself marks the pods of a host that is silent for longer. Then the sweep watches it.
 _WATCHED_FOR = timedelta(seconds=50)
@@ -57,7 +56,8 @@ def with_marks(
     if marks and not pods:
         return _after_marking(steps, marks, node, facts)
     if marks is None or marks.returned_at:
-        marks = PodMarks(now, renewed_at, node.boot_id)
+        # Marks from before a reboot may be left, so the earlier boot id stays.
+        marks = PodMarks(now, renewed_at, marks.boot_id if marks else node.boot_id)
     reason = "its host answers no probe, and its Lease has not changed"
     return (MarkPods(node.name, node.uid, pods, reason, marks), *steps, _AGAIN)
 
@@ -67,7 +67,8 @@ def _after_marking(
 ) -> tuple[Step, ...]:
     """Remove the marks that a kubelet has not undone after its return.
 
-    A dying host may get one more renewal through. So only a second one shows that it is back.
+    A dying host may get one more renewal through. So only a second one shows that it is back. After
+    a reboot, the containers' status may be that of the old boot. So only the annotation goes.
     """
     waited = facts.observed_at - (marks.returned_at or marks.at)
     if marks.renewed_at == facts.lease_renewed_at or waited < _KUBELET_UNDOES_WITHIN:
@@ -75,7 +76,8 @@ def _after_marking(
     if not node.ready or facts.marks_unread or isinstance(facts.pods, Unknown):
         return steps
     marked = tuple(pod for pod in facts.known_pods if pod.is_marked and pod.containers_ready)
-    return (UnmarkPods(node.name, node.uid, marked, "its kubelet is back"), *steps)
+    pods = marked if marks.boot_id == node.boot_id else ()
+    return (UnmarkPods(node.name, node.uid, pods, "its kubelet is back"), *steps)
 
 
 def is_silent_by_probes(facts: Facts) -> bool:
