@@ -2,19 +2,20 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterable, Set
+from collections.abc import Callable, Collection, Iterable, Set
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 from datetime import UTC, datetime
 from functools import partial
 from itertools import compress, islice
+from threading import Event
 from typing import Any
 
 from functions.clients.kubernetes_api import PARALLEL, KubernetesApi, NotFoundError
 from functions.clients.workloads import controller_of
 from functions.domain.pod_marks import MARK_REASON
 from functions.domain.resources import Pod
-from functions.errors import ConflictError
+from functions.errors import ConflictError, RetryableError
 
 # ReplicaSets, DaemonSets and StatefulSets give all pods of a revision one of these labels.
 _REVISION_LABELS = ("pod-template-hash", "rollouts-pod-template-hash", "controller-revision-hash")
@@ -51,16 +52,28 @@ def set_ready(api: KubernetesApi, pods: Iterable[Pod], *, ready: bool, at: datet
             method = "patch_namespaced_pod_status"
             api.ask("patch the status of a Pod", "CoreV1Api", method, pod.name, pod.namespace, body)
 
-    with ThreadPoolExecutor(max_workers=PARALLEL) as pool:
-        for patching in [pool.submit(patch, pod) for pod in pods]:
-            patching.result()
+    _for_each(patch, pods)
 
 
 def ready_elsewhere(api: KubernetesApi, pods: Collection[Pod], silent: Set[str]) -> frozenset[str]:
     by_owner = {pod.owner: pod for pod in pods if pod.owner}
+    answers = _for_each(partial(_has_ready_sibling, api, silent), by_owner.values())
+    return frozenset(compress(by_owner, answers))
+
+
+def _for_each(call: Callable[[Pod], object], pods: Iterable[Pod]) -> list[object]:
+    """Make the calls in parallel. None begins after a failure, so that timeouts do not add up."""
+    failed = Event()
+
+    def unless_failed(pod: Pod) -> object:
+        try:
+            return None if failed.is_set() else call(pod)
+        except RetryableError:
+            failed.set()
+            raise
+
     with ThreadPoolExecutor(max_workers=PARALLEL) as pool:
-        answers = pool.map(partial(_has_ready_sibling, api, silent), by_owner.values())
-        return frozenset(compress(by_owner, answers))
+        return list(pool.map(unless_failed, pods))
 
 
 def _has_ready_sibling(api: KubernetesApi, silent: Set[str], pod: Pod) -> bool:

@@ -8,7 +8,7 @@ if it makes that change itself.
 from __future__ import annotations
 
 import json
-from collections.abc import Collection, Mapping, Set
+from collections.abc import Collection, Mapping
 from dataclasses import dataclass, field
 from datetime import datetime, timedelta
 
@@ -29,6 +29,8 @@ UNDONE_KEPT = timedelta(hours=1)
 MOST_UNDONE = 3
 _SPARED_AFTER_UNDO = timedelta(minutes=10)
 _TWO_RENEWALS = timedelta(seconds=15)
+# A call to the API server waits up to 2 s for the connection, and 5 s for the answer.
+_MARK_MAY_TAKE = timedelta(seconds=7)
 _RETRY_S = 30
 # The passes could not mark more hosts before the next check.
 _MOST_A_CHECK = 200
@@ -170,7 +172,7 @@ def still_silent(
 def may_be_marked(
     suspects: Collection[Host],
     silent: Collection[Host],
-    late: Set[str],
+    late: Collection[LateLease],
     undone: Collection[Undone],
     *,
     size: int,
@@ -178,17 +180,24 @@ def may_be_marked(
 ) -> list[Host]:
     """Return those suspects for which probes are proof enough.
 
-    `silent` also has the hosts that are known to be silent, and `late` the Nodes that have missed a
-    renewal. For example, of 100 hosts, any 10 may be marked. 11 must all be in one zone, and each
+    `silent` also has the hosts that are known to be silent, and `late` the Leases that have missed
+    a renewal. For example, of 100 hosts, any 10 may be marked. 11 must all be in one zone, and each
     must have missed a renewal.
+
+    The passes of a machine run one after another. So a single host is left out shortly before its
+    pods may move, because a mark that times out would delay that. A zone's pods move later.
     """
     if len(undone) >= MOST_UNDONE:
         return []
     spared = {machine for machine, at in undone if now - at < _SPARED_AFTER_UNDO}
     chosen = [host for host in suspects if host.instance not in spared]
+    silent_in = {one.lease.node_name: one.silent_in for one in late}
     if len(silent) > max(1, size // 10):
         is_one_zone = len({host.zone for host in silent}) == 1
-        chosen = [host for host in chosen if is_one_zone and host.node_name in late]
+        chosen = [host for host in chosen if is_one_zone and host.node_name in silent_in]
+    else:
+        moving = {name for name, left in silent_in.items() if left < _MARK_MAY_TAKE}
+        chosen = [host for host in chosen if host.node_name not in moving]
     turn = int(now.timestamp()) // QUICK_CHECK_EVERY.seconds
     first = turn * _MOST_A_CHECK % (len(chosen) or 1)
     return [*chosen[first:], *chosen[:first]][:_MOST_A_CHECK]

@@ -65,9 +65,7 @@ def check_hosts(
         also_silent = lately_silent | (blocked.keys() & recently_late)
         silent = [*suspects, *(host for host in workers if host.node_name in also_silent)]
         undone = ports.store.undone_marks(now=clock())
-        suspects = may_be_marked(
-            suspects, silent, late_nodes, undone, size=len(workers), now=clock()
-        )
+        suspects = may_be_marked(suspects, silent, late, undone, size=len(workers), now=clock())
     others = witnesses(suspects, choice.probed, probes)
     for _ in range(QUICK_PROBES - 1):
         if suspects:

@@ -7,13 +7,16 @@ import pytest
 from functions.admin.commands import handle
 from functions.admin.incidents import incidents
 from functions.domain.pod_marks import MARKS_ANNOTATION, PodMarks
+from functions.domain.requests import ReconcileRequest
 from functions.domain.resources import MODE_TAG, Pod, Toleration
 from functions.domain.silent_hosts import MOVE_PODS_TAG
 from functions.errors import KUBERNETES_REFUSES, RetryableError
+from functions.reconcile.decision import decide
+from functions.reconcile.plan import MarkPods, MovePods, Requeue
 from tests.faults.driving import Drive
 from tests.faults.unhealthy_workers import MINUTE, NO_REPAIR, SECOND, cut_off, cut_off_with_tag
 from tests.model.builders import CLUSTER, ONE, SETTINGS, TWO, WORKERS, machine, pause
-from tests.model.fakes import desk_of
+from tests.model.fakes import desk_of, outside_of
 from tests.model.world import Crash
 from tests.model.worlds import a_cluster
 
@@ -278,6 +281,36 @@ def test_pods_still_move_if_kubernetes_refuses_the_marks():
     assert [effect for effect, _ in world.effects] == ["cordon", "delete pod"]
     assert alerts(world) == ["marks-refused"]
     assert MARKS_ANNOTATION not in world.nodes[ONE].annotations
+
+
+@pytest.mark.parametrize("method", ["set_pod_ready", "ready_elsewhere", "annotate"])
+@pytest.mark.parametrize("phase_s", [0, 4])
+def test_calls_for_marks_that_time_out_do_not_delay_the_move(method, phase_s):
+    def time_until_move(*, marks_pods):
+        def time_out(call):
+            if call.method == method:
+                world.now += 5 * SECOND
+                raise RetryableError("the request timed out")
+            if call.method == "delete_pod":
+                moved_at.append(world.now)
+
+        world, drive = started(marks_pods=marks_pods, lease_phase_s=phase_s)
+        world.before, began, moved_at = time_out, world.now, []
+        cut_off(world, ONE)
+        drive.run(MINUTE)
+        return moved_at[0] - began
+
+    assert time_until_move(marks_pods=True) <= time_until_move(marks_pods=False)
+
+
+def test_marks_come_after_the_other_steps_of_a_pass():
+    world, drive = started()
+    cut_off(world, ONE)
+    drive.run(40 * SECOND)
+    add_pod(world, "replica", ONE, uid="late", is_replica=True)
+    world.marked.clear()
+    decision = decide(ReconcileRequest(ONE, ""), outside_of(world), drive.settings, now=world.now)
+    assert [type(step) for step in decision.plan.steps[:3]] == [MovePods, MarkPods, Requeue]
 
 
 @pytest.mark.parametrize("phase_s", range(10))

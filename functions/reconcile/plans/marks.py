@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from dataclasses import replace
 from datetime import datetime, timedelta
+from itertools import takewhile
 
 from functions.domain.assess import Verdict
 from functions.domain.facts import Facts, Unknown
@@ -33,12 +34,15 @@ _AGAIN = Requeue(SOON, "its pods are marked as not Ready until its kubelet is ba
 def with_marks(
     steps: tuple[Step, ...], verdict: Verdict, facts: Facts, policy: Policy
 ) -> tuple[Step, ...]:
-    """Put the marks before the other steps of a running worker, because requests fail meanwhile.
+    """Add the steps about marks to the plan of a running worker.
 
+    New marks come last, so that a call that times out delays no other step.
     A pause leaves the marks out instead of refusing them, so that a short silence sends no alert.
     """
     node, renewed_at, now = facts.node, facts.lease_renewed_at, facts.observed_at
     if not isinstance(node, Node) or not isinstance(renewed_at, datetime) or not verdict.group:
+        return steps
+    if _move_comes_first(facts):
         return steps
     marks = PodMarks.of(node, now)
     # The probes may have begun before Regrow saw that the last marks were wrong.
@@ -59,7 +63,15 @@ def with_marks(
         # Marks from before a reboot may be left, so the earlier boot id stays.
         marks = PodMarks(now, renewed_at, marks.boot_id if marks else node.boot_id)
     reason = "its host answers no probe, and its Lease has not changed"
-    return (MarkPods(node.name, node.uid, pods, reason, marks), *steps, _AGAIN)
+    first = tuple(takewhile(lambda step: not isinstance(step, Requeue), steps))
+    mark = MarkPods(node.name, node.uid, pods, reason, marks)
+    return (*first, mark, *steps[len(first) :], _AGAIN)
+
+
+def _move_comes_first(facts: Facts) -> bool:
+    """Return whether this pass cordons the Node. It then reads nothing for marks; the next does."""
+    node = facts.node
+    return has_two_witnesses(facts) and isinstance(node, Node) and node.unreachable_since is None
 
 
 def _after_marking(
@@ -90,7 +102,8 @@ def is_silent_by_probes(facts: Facts) -> bool:
 def markable_pods(facts: Facts, policy: Policy) -> tuple[Pod, ...]:
     """Return the pods that may be marked if their workload has a Ready pod elsewhere."""
     is_certain = has_two_witnesses(facts)
-    if not policy.marks_pods or not (is_certain or is_silent_by_probes(facts)):
+    is_silent = is_certain or is_silent_by_probes(facts)
+    if not policy.marks_pods or not is_silent or _move_comes_first(facts):
         return ()
     return tuple(
         pod for pod in facts.known_pods if may_mark(pod, policy.drain, has_two_witnesses=is_certain)

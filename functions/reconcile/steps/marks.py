@@ -1,4 +1,4 @@
-"""Mark pods as not Ready, and take the marks back. A failure here delays no other step."""
+"""Mark pods as not Ready, and take the marks back. A failure here stops no other step."""
 
 from __future__ import annotations
 

@@ -6,6 +6,7 @@ from hashlib import sha256
 
 import pytest
 
+from functions.clients.kubernetes_api import PARALLEL
 from functions.clients.queues import QueuesClient
 from functions.clients.table.state_store import StateStore
 from functions.clients.tcp_probe import AT_ONCE, probe
@@ -13,9 +14,10 @@ from functions.domain.circuit_breaker import InstanceHealth
 from functions.domain.leases import Lease, LeaseReading
 from functions.domain.pod_marks import SilentHosts
 from functions.domain.requests import ALL_LEASES, ReconcileRequest
-from functions.domain.resources import InstanceId, Toleration
+from functions.domain.resources import InstanceId, Pod, Toleration
 from functions.domain.silent_hosts import Host, Probe
 from functions.domain.size_limit import MOST_MACHINES
+from functions.errors import RetryableError
 from tests.integration.functions.answering import answer_json, answering, closed_port
 from tests.integration.functions.kubernetes_answers import RENEWED, RENEWED_AT, kubernetes, leases
 from tests.integration.functions.kubernetes_objects import not_found
@@ -111,6 +113,17 @@ def test_a_pod_is_read_with_its_controller_its_claims_and_its_patience():
     assert (pod.is_replica, pod.claims) == (True, ("shop/files",))
     assert pod.tolerations == (Toleration("k", "", 9),)
     assert not pod_with({}, kind="StatefulSet").is_replica
+
+
+def test_no_further_pod_is_patched_after_a_failure():
+    pods = [Pod("shop", f"web-{number}", str(number), False) for number in range(2 * PARALLEL)]
+    with answering(answer_json({"metadata": {}})) as server:
+        kubernetes(server).set_pods_ready(pods, ready=False, at=NOW)
+        assert len(server.requests) == len(pods)
+    with answering(answer_json({}, 504)) as server:
+        with pytest.raises(RetryableError):
+            kubernetes(server).set_pods_ready(pods, ready=False, at=NOW)
+        assert len(server.requests) <= PARALLEL
 
 
 def test_a_claim_is_shared_only_if_all_its_access_modes_are():
