@@ -92,6 +92,8 @@ def test_a_machine_that_was_rebooted_in_standby_is_waited_for_when_it_comes_back
 
 def test_a_machine_that_is_stopped_in_standby_comes_back_clean() -> None:
     world = a_cluster(3)
+    # Regrow records the machine in service, and so knows that the standby is not its own.
+    run_for(world, timedelta(minutes=1))
     listed_as(world, ONE, "Standby")
     world.groups[WORKERS] = replace(world.groups[WORKERS], desired=2)
     kill(world, ONE, state=InstanceState.STOPPED)
