@@ -1,6 +1,7 @@
 """The pods of a silent host leave their Services within seconds, and a wrong mark heals itself."""
 
 from dataclasses import replace
+from datetime import datetime
 
 import pytest
 
@@ -260,7 +261,7 @@ def test_after_a_reboot_only_the_kubelet_makes_a_pod_ready(has_rebooted, falls_s
     if has_rebooted:
         world.nodes[ONE] = replace(world.nodes[ONE], boot_id="new")
     if falls_silent_again:
-        while not PodMarks.of(world.nodes[ONE], world.now).returned_at:
+        while (marks := PodMarks.of(world.nodes[ONE], world.now)) and not marks.returned_at:
             drive.step()
         cut_off_for(world, 38 * SECOND)
     drive.run(3 * MINUTE)
@@ -295,7 +296,8 @@ def test_calls_for_marks_that_time_out_do_not_delay_the_move(method, phase_s):
                 moved_at.append(world.now)
 
         world, drive = started(marks_pods=marks_pods, lease_phase_s=phase_s)
-        world.before, began, moved_at = time_out, world.now, []
+        moved_at: list[datetime] = []
+        world.before, began = time_out, world.now
         cut_off(world, ONE)
         drive.run(MINUTE)
         return moved_at[0] - began

@@ -144,7 +144,7 @@ def test_a_machine_that_ec2_cannot_end_is_reported_after_an_hour(
 
 
 @pytest.mark.parametrize("ready", ["True", "False"])
-def test_a_time_that_its_kubelet_wrote_does_not_show_that_a_shutdown_hangs(ready) -> None:
+def test_a_time_that_its_kubelet_wrote_does_not_show_that_a_shutdown_hangs(ready: str) -> None:
     world = ending(90 * MINUTE, 90 * MINUTE, InstanceState.SHUTTING_DOWN, ready)
     sweep_for(world, 1)
     assert world.alerts_in_words == []

@@ -208,7 +208,7 @@ def test_the_old_lease_of_a_silent_kubelet_is_not_taken_for_a_slow_clock(launche
     seen = signed(600, 600, instance=instance(launched_at=ago(launched_s)))
     unknown = Condition("Ready", "Unknown", since=ago(0))
     conditions = (unknown, *problem_conditions(seen.node))
-    silent_node = replace(seen.node, ready=False, conditions=conditions)
+    silent_node = replace(node(), ready=False, conditions=conditions)
     found = find_problem(replace(seen, node=silent_node, lease_renewed_at=ago(35)))
     assert (found and found.since) == (ago(600) if counts else None)
 
@@ -217,6 +217,7 @@ def test_the_old_lease_of_a_silent_kubelet_is_not_taken_for_a_slow_clock(launche
 def test_times_of_any_year_cause_no_error(written, renewed):
     reporting = not_ready(ONE, NOW.replace(year=written), "False")
     found = find_problem(facts(node=reporting, lease_renewed_at=NOW.replace(year=renewed)))
+    assert found
     assert instance().launched_at <= found.since <= NOW
 
 
