@@ -22,6 +22,7 @@ from typing import Any
 from lab.releases import RELEASES
 from tests.released.account import isolated_environment
 from tests.released.data import fields, stored, understood, written
+from tests.released.destroyed import destroyed
 from tests.released.files import cluster_file, paths, rights, templates
 from tests.released.kubernetes_api import Json
 from tests.released.open_work import open_work
@@ -97,8 +98,9 @@ RECORDERS: dict[str, Callable[[], Json]] = {
     "operated": operated,
     "installed": lambda: printed_in_copy("installing"),
     "created": lambda: printed_in_copy("creating")["commands"],
+    "destroyed": destroyed,
 }
-WHOLE = ("stored", "understood", "cluster_file", "open_work")
+WHOLE = ("stored", "understood", "cluster_file", "open_work", "destroyed")
 """Each of these records is an input, or the result of an input, so no part of it is left out."""
 
 
