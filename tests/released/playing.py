@@ -243,17 +243,20 @@ class Play:
     # --- Time
 
     def wait(self, minutes):
-        """Let time pass. Two shortcuts make an hour cheap, without a gap of more than a minute.
+        """Let time pass, with shortcuts that make an hour cheap.
 
-        The Leases are checked only at first. And while nothing changes, waiting passes run only
-        with each sweep.
+        The Leases are checked only at first. While nothing changes, waiting passes run only with
+        each sweep, and later every other sweep is left out. A longer gap would restart the waits
+        that count from a first sighting.
         """
         world, drive = self.world, self.drive
         began = changed_at = world.now
         while world.now < began + minutes * MINUTE:
-            drive.checks_leases = world.now < began + 2 * MINUTE
-            if not (drive.checks_leases or world.passes) and world.now > changed_at + MINUTE:
-                world.now = max(world.now, drive.next_sweep)
+            drive.checks_leases = world.now < began + 90 * SECOND
+            quiet_for = world.now - changed_at
+            if not world.passes and world.now > began + 2 * MINUTE and quiet_for > MINUTE / 2:
+                skips_sweep = quiet_for > 3 * MINUTE and not self.faults
+                world.now = max(world.now, drive.next_sweep + skips_sweep * MINUTE)
             effects = len(world.effects)
             drive.step()
             if len(world.effects) > effects:
