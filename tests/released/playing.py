@@ -297,7 +297,9 @@ class Play:
                 continue
             its = [REBOOTED] * world.effects.count(("reboot", one))
             its += [STOPPED] * world.effects.count(("stop", one))
-            if instance.state is InstanceState.TERMINATED or ("replace", one) in world.effects:
+            # A machine that waits in its terminate hook cannot return.
+            member = world.member(one)
+            if instance.state is InstanceState.TERMINATED or (member and member.terminating):
                 its.append(TERMINATED)
             harms[self.names.get(one, f"other {_role(instance.group)}s")] += its
         if world.restore:
