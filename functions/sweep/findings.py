@@ -15,7 +15,7 @@ from functions.domain.alerts import MUST_LAST, Finding
 from functions.domain.circuit_breaker import CircuitBreaker
 from functions.domain.condition_rules import rule_for
 from functions.domain.facts import Pause, Unknown
-from functions.domain.health import agent_silent_since, problem_conditions
+from functions.domain.health import agent_silent_since, clock_offset, problem_conditions
 from functions.domain.repair_policy import (
     ALERT_AT_FAILURES,
     CONDITIONS_TAG,
@@ -117,12 +117,14 @@ def _conditions(cluster: ClusterSnapshot, settings: Settings, now: datetime) -> 
     Only CloudWatch alarms report the conditions whose reason is in `settings.custom_limits`.
     """
     reports: defaultdict[str, dict[InstanceId, str]] = defaultdict(dict)
+    renewals = {} if isinstance(cluster.lease_renewals, Unknown) else cluster.lease_renewals
     for machine, node in sorted(cluster.nodes.items()):
         for condition in problem_conditions(node):
             if condition.reason in settings.custom_limits:
                 continue
             first_seen = cluster.first_seen.get(sighting(machine, condition.type), now)
-            since = min(first_seen, condition.since or now)
+            offset = clock_offset(node, renewals.get(node.name), now)
+            since = min(first_seen, condition.since - offset if condition.since else now)
             if now - since >= _REPORTED_FOR and not _is_repaired(machine, condition, cluster):
                 report = f"{machine} since {since:%FT%TZ}: {condition.message[:300]}"
                 reports[condition.type][machine] = report.removesuffix(": ")

@@ -81,3 +81,13 @@ def test_a_silent_kubelet_is_not_back_when_the_time_in_its_lease_comes():
     world.silent.clear()
     drive.run(MINUTE)
     assert world.repair_records[ONE].healthy_since
+
+
+@OFFSETS
+def test_an_unlisted_condition_is_reported_after_five_minutes(off_min):
+    world, drive = with_clock(off_min)
+    report(world, GPU, is_ready=False)
+    drive.run(4 * MINUTE)
+    assert world.alerts == []
+    drive.run(2 * MINUTE)
+    assert [name for name, _ in world.alerts] == ["node-condition"]
