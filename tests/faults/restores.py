@@ -209,6 +209,9 @@ INIT = settings_with("snapshot", **OF_INIT)
 def running(settings=INIT, size=3):
     cluster = Cluster.of(size, settings)
     cluster.world.launches[CONTROL_PLANES] = Launches((Launch(OLD, IMAGE),))
+    group = cluster.world.groups[CONTROL_PLANES]
+    members = tuple(replace(one, template=OLD) for one in group.members)
+    cluster.world.groups[CONTROL_PLANES] = replace(group, members=members)
     cluster.run(20 * MINUTE)
     return cluster
 

@@ -1,6 +1,7 @@
 """A disk error of etcdutl or zstd counts against the machine, for functions of every version."""
 
 import shlex
+from typing import Any
 
 import pytest
 
@@ -17,7 +18,8 @@ class Bucket:
 
 
 def read(folder, key):
-    StoredSnapshot(f"snapshots/{key}", folder, lambda: (None, Bucket()), 0).database()
+    connection: Any = (None, Bucket())
+    StoredSnapshot(f"snapshots/{key}", folder, lambda: connection, 0).database()
 
 
 def restore(folder, key):
