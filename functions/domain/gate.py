@@ -78,7 +78,7 @@ _BEFORE_TERMINATION = {
     # A renewal protects workers itself, and leaves out those that the operator has protected.
     Purpose.RENEWAL: {*_PODS, _Q.RESTRICTIONS, _Q.HOOK, _Q.CORDON, _Q.LAUNCH},
     Purpose.RETURN_FROM_STANDBY: {*_PODS, *_REPAIR, _Q.SUCCESSOR, _Q.CORDON, _Q.OPT_OUT},
-    Purpose.WITHDRAWAL: {_Q.READ, _Q.DATA},
+    Purpose.WITHDRAWAL: {_Q.READ, _Q.DATA, _Q.REPLICAS},
     # A person's cordon does not refuse a repair, but lengthens its wait; see `planned_reboots.py`.
     Purpose.FLAPPING: _SERVING,
     Purpose.NODE_CONDITION: _SERVING,

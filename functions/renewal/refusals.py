@@ -9,7 +9,7 @@ from functions.domain.alert_texts import sentence
 from functions.domain.durations import duration_text
 from functions.domain.gate import Denial, Disruption, Permit, Purpose, Question
 from functions.domain.printable import listed
-from functions.domain.renewal import Renewal
+from functions.domain.renewal import Renewal, Stage
 from functions.domain.resources import InstanceId
 from functions.renewal.facts import Move, RenewalFacts
 from functions.renewal.rules import pace
@@ -68,6 +68,8 @@ def after_refusal(
     Local volumes only stop the renewal, so that other groups and later windows go on.
     """
     now = facts.now
+    if not denials:
+        return Move(renewal.at_stage(Stage.WAITING, "no outdated machine is left", now))
     if denial := passing(denials):
         waiting = renewal.waiting_for(denial.reason, now)
         return Move(waiting, pace(waiting, now) or timedelta(minutes=1))

@@ -150,7 +150,8 @@ class Renewing:
             pod = _pod(name, f"{name}-{len(world.calls)}", world.now, ready=False)
             # A finished pod keeps `settle` from creating one of its own.
             world.pods[replace(pod, finished=not self.successors_are_created)] = best.name
-        for pod in [pod for pod in world.pods if not pod.ready and self.successors_start]:
+        starting = (pod for pod in world.pods if not pod.ready and pod.namespace == "default")
+        for pod in [pod for pod in starting if self.successors_start]:
             if pod.created_at and world.now - pod.created_at >= STARTS_IN and not pod.finished:
                 world.pods[replace(pod, ready=True)] = world.pods.pop(pod)
         self.most_unready = max(self.most_unready, sum(not pod.ready for pod in world.pods))

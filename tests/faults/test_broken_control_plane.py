@@ -10,7 +10,8 @@ from itertools import count, cycle
 import pytest
 
 from functions.admin.commands import handle
-from functions.domain.facts import Pause
+from functions.domain.facts import Absent, Pause
+from functions.domain.outdated import Launch, Launches
 from functions.domain.repair_policy import REPAIR_IMPAIRED_TAG, REPAIR_SILENT_TAG
 from functions.errors import RetryableError
 from functions.settings import Settings
@@ -27,6 +28,7 @@ from tests.faults.control_planes import (
     replacements,
 )
 from tests.faults.driving import at, run_for
+from tests.faults.renewals import IMAGE, NEW
 from tests.faults.simulations import readiness
 from tests.model.builders import NOW, SETTINGS
 from tests.model.fakes import desk_of
@@ -79,6 +81,33 @@ def test_the_machine_is_replaced_at_the_announced_time_after_a_snapshot(size: in
     assert_whole(world, size)
     assert len(replacements(world)) == 1
     assert in_status(world) == set()
+
+
+@pytest.mark.parametrize("obstacle", ["image", "capacity"])
+def test_the_machine_stays_while_no_successor_could_launch(obstacle) -> None:
+    world = with_dead_member()
+    world.launches[CONTROL_PLANES] = Launches((Launch(NEW, IMAGE),))
+    world.image_tags = {IMAGE: Absent()} if obstacle == "image" else {}
+    world.sold_out = obstacle == "capacity"
+    run(world, 22)
+    assert replaced(world) == []
+    text = dict(world.alerts)[f"action-postponed {SECOND}"]
+    assert "its etcd member does not answer" in text
+    assert "no successor could launch" in text
+    world.image_tags, world.sold_out = {}, False
+    run(world, 4)
+    assert replaced(world) == [SECOND]
+
+
+def test_a_cordon_of_a_person_gives_the_machine_thirty_minutes_and_no_more() -> None:
+    world = with_dead_member()
+    world.nodes[SECOND] = replace(world.nodes[SECOND], unschedulable=True)
+    run(world, 29)
+    (text,) = announcements(world)
+    assert replaced(world) == []
+    assert text.partition("does not answer at ")[2][:9] >= f"{NOW + 30 * MINUTE:%H:%M:%SZ}"
+    run(world, 6)
+    assert replaced(world) == [SECOND]
 
 
 def test_with_the_default_setting_the_operator_decides() -> None:

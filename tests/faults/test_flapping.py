@@ -13,7 +13,7 @@ from functions.domain.repair_policy import (
     Flapping,
     RepairRecord,
 )
-from functions.domain.resources import Condition
+from functions.domain.resources import Condition, Pod
 from regrow.existing.group_tags import tags_to_heal
 from tests.faults.driving import Drive
 from tests.faults.restores import OF_INIT, settings_with
@@ -128,13 +128,72 @@ def test_a_short_recovery_does_not_cancel_the_drain_for_the_reboot():
     assert record.reboot.until == record.attempts[-1].at + 900 * SECOND
 
 
+def keep_a_pod(world):
+    world.pods[Pod("default", "job", "job", False, opt_out_annotation="do-not-evict")] = ONE
+
+
+def acts(world):
+    return [what for what, _ in world.effects if what in ("evict pod", "reboot", "replace")]
+
+
 def test_a_blocked_drain_ends_when_the_flapping_is_over():
     world = cluster(ALLOWED | GPU_RULE)
-    world.budgeted.add("web-1-0")
+    keep_a_pod(world)
     run(world, gpu_fault, 20, times=4)
     assert world.nodes[ONE].unschedulable
-    assert run(world, gpu_fault, 5, times=4) == []
+    assert run(world, gpu_fault, 6, times=4) == []
     assert not world.nodes[ONE].unschedulable
+
+
+def test_a_blocked_drain_is_given_up_with_an_alert_and_not_tried_again_for_hours():
+    world = cluster(ALLOWED | GPU_RULE)
+    keep_a_pod(world)
+    assert run(world, gpu_fault, 80) == []
+    assert [what for what, _ in world.effects].count("cordon") == 1
+    assert not world.nodes[ONE].unschedulable
+    assert alerts(world) == ["node-flapping", "repair-exhausted"]
+
+
+@pytest.mark.parametrize("fault", [not_ready, silent])
+@pytest.mark.parametrize("step", ["reboot", "replace"])
+def test_a_flapping_worker_is_drained_and_repaired_only_while_its_kubelet_answers(fault, step):
+    world = cluster(ALLOWED | {REPAIR_SILENT_TAG: step})
+    was_down = []
+
+    def note(call):
+        if call.method in ("evict_pod", "reboot", "terminate_for_replacement"):
+            was_down.append(ONE in world.silent or not world.nodes[ONE].ready)
+
+    world.after = note
+    run(world, fault, 17)
+    assert (acts(world), any(was_down)) == (["evict pod", "evict pod", step], False)
+    assert world.violations == []
+
+
+@pytest.mark.parametrize("fault", [not_ready, silent])
+def test_a_pdb_at_zero_keeps_a_flapping_worker_and_an_alert_names_it(fault):
+    world = cluster(ALLOWED | {REPAIR_SILENT_TAG: "reboot replace"})
+    world.budgeted.add("web-1-0")
+    assert (run(world, fault, 30, down_s=100, up_s=130), world.effects) == ([], [])
+    (text,) = (text for name, text in world.alerts if name.startswith("action-postponed"))
+    assert "has failed" in text
+    assert "default/budget-of-web-1-0 allows no eviction" in text
+    world.budgeted.clear()
+    assert run(world, fault, 5, down_s=100, up_s=130) == ["reboot"]
+
+
+@pytest.mark.parametrize(("workers", "steps"), [(1, []), (2, ["replace"])])
+def test_the_only_worker_is_not_replaced_for_flapping(workers, steps):
+    world = cluster(ALLOWED | {REPAIR_SILENT_TAG: "replace"}, workers=workers)
+    assert run(world, silent, 17) == steps
+    assert ("repair-exhausted" in alerts(world)) is (workers == 1)
+
+
+def test_a_flapping_worker_that_stays_down_is_repaired_in_spite_of_its_pdb():
+    world = cluster(ALLOWED | {REPAIR_SILENT_TAG: "reboot"})
+    world.budgeted.add("web-1-0")
+    assert run(world, silent, 20) == []
+    assert run(world, silent, 5, down_s=3600) == ["reboot"]
 
 
 def test_a_pause_stops_the_repair_but_not_the_count():
@@ -173,7 +232,9 @@ def test_several_flapping_machines_share_one_alert():
     assert machine(2) in world.alerts[0][1]
 
 
-@pytest.mark.parametrize("flapping", [None, Flapping(NOW, 2), Flapping(NOW, 4, 7 * MINUTE)])
+@pytest.mark.parametrize(
+    "flapping", [None, Flapping(NOW, 2), Flapping(NOW, 4, 7 * MINUTE, True, NOW + MINUTE)]
+)
 def test_the_table_keeps_the_count(flapping):
     record = RepairRecord(ONE, WORKERS, NOW, flapping=flapping)
     assert repair_record_of({"sk": ONE, **without_none(repair_record_attributes(record))}) == record

@@ -1,6 +1,7 @@
 """Every path that terminates a control plane passes the same two decisions.
 
-They are `functions/domain/restrictions.py` and `functions/domain/ending.py`.
+They are `functions/domain/restrictions.py` and `functions/domain/ending.py`. A repair also needs a
+permit of `functions/domain/gate.py`.
 """
 
 import ast
@@ -11,9 +12,13 @@ from pathlib import Path
 import pytest
 
 import functions
+from functions.domain.gate import Permit
+from functions.domain.repair_policy import RepairRecord
 from functions.domain.resources import MODE_TAG, PAUSE_TAG
 from functions.domain.restore import Stage
 from functions.errors import RefusedError
+from functions.reconcile.execute import execute
+from functions.reconcile.plan import Plan, RebootInstance, ReplaceInstance
 from tests.faults.control_planes import REPLACES, WAIT, change_member
 from tests.faults.driving import Drive
 from tests.faults.operating import change_group, come_back_after, command, outdate_control_planes
@@ -28,7 +33,8 @@ from tests.faults.restores import (
     THIRD,
     Cluster,
 )
-from tests.model.builders import CLUSTER, pause
+from tests.model.builders import CLUSTER, ONE, WORKERS, facts, pause
+from tests.model.fakes import outside_of
 from tests.model.worlds import CONTROL_PLANES, a_cluster, listed_as
 
 
@@ -123,10 +129,25 @@ def test_no_path_counts_on_a_voter_that_is_terminating(path):
     assert path(another_one_leaves).done("replace") == []
 
 
+def test_only_the_gate_makes_a_permit():
+    sources = Path(functions.__file__).parent.rglob("*.py")
+    assert [file.name for file in sources if "Permit(" in file.read_text()] == ["gate.py"]
+
+
+@pytest.mark.parametrize("step", [RebootInstance, ReplaceInstance])
+@pytest.mark.parametrize("permit", [None, Permit(ONE)])
+def test_no_repair_step_runs_without_a_permit(step, permit):
+    world = a_cluster()
+    plan = Plan((step(RepairRecord(ONE, WORKERS, world.now), "it hangs"),))
+    done = execute(plan, facts(), outside_of(world), ASK, lambda: world.now, permit=permit)
+    assert (done.refused, bool(world.effects)) == (not permit, bool(permit))
+
+
 @pytest.mark.parametrize(
     ("call", "callers"),
     [
         ("terminate_for_replacement", PATHS),
+        ("reboot", ["_run_step", "reboot"]),
         # IAM limits this call to workers.
         ("terminate_without_shutdown", ["start_drill", "_skip_shutdown"]),
         # A stopped instance keeps its volume.

@@ -418,7 +418,7 @@ def test_all_pods_of_a_full_node_are_read_with_one_request() -> None:
         assert len(server.requests) == 1
 
 
-def test_only_long_pending_pods_of_one_page_are_counted() -> None:
+def test_only_one_page_of_pending_pods_is_read() -> None:
     named = {"namespace": "shop", "name": "p", "uid": "u"}
     ages = [timedelta(minutes=11), timedelta(minutes=10), timedelta(minutes=9)]
     pods = [{"metadata": {**named, "creationTimestamp": f"{NOW - age:%FT%TZ}"}} for age in ages]

@@ -21,6 +21,7 @@ from tests.model.builders import NOW, ONE, THREE, TWO, WORKERS, node
 LATER = NOW + timedelta(minutes=1)
 PLAIN = Renewal(WORKERS, Stage.WAITING, "a pause", NOW, LATER)
 ATTEMPT = Attempt(NOW, 3, ONE, "earlier", "own", True, (ONE,), (TWO,), (THREE,), NOW, LATER, 1)
+ATTEMPT = replace(ATTEMPT, drained_first=ONE, drained_first_since=LATER)
 
 
 @pytest.mark.parametrize(

@@ -57,7 +57,8 @@ class FakeService:
         node = world.node_of(one)
         if group.tags.get(FAST_REPLACE_TAG) == "yes" and node and node.unreachable_since:
             impaired = min(silent_for, impaired_for) > timedelta(0)
-        signs = world.reports_a_fault(one) or world.is_flapping(one)
+        # A flapping machine works at this moment. Its drain was judged when it began.
+        signs = world.reports_a_fault(one) or (node and node.draining_for_reboot_since(world.now))
         if silent_for < repair.silent_after and not impaired and not signs:
             world.violations.append(f"{one} was {what}, and nothing was wrong with it")
         # If the group is complete, its machines that terminate or are in standby are not missing.

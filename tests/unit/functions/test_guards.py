@@ -27,8 +27,10 @@ from functions.domain.facts import (
     StoredState,
     Unknown,
 )
+from functions.domain.gate import Denial, Gate
 from functions.domain.interruptions import workers_that_can_take_pods
 from functions.domain.notice import Cause, Notice, ScheduledEvent
+from functions.domain.placement import Workers
 from functions.domain.policy import Mode, Policy
 from functions.domain.repair_policy import (
     REPAIR_SILENT_TAG,
@@ -45,6 +47,9 @@ from functions.domain.resources import (
     InstanceState,
     Role,
 )
+from functions.domain.restrictions import Restrictions
+from functions.domain.workloads import Workloads
+from functions.reconcile.disruptions import disruption_of
 from functions.reconcile.guards import Refusal, guard
 from functions.reconcile.plan import (
     LATER,
@@ -87,7 +92,13 @@ def refusal(
 ) -> Refusal | None:
     verdict = assess(seen)
     plan = make_plan(verdict, seen, policy)
-    return guard(plan, verdict, seen, max_in_flight=max_in_flight, policy=policy)
+    refused = guard(plan, verdict, seen, max_in_flight=max_in_flight, policy=policy)
+    if refused or not (asked := disruption_of(plan, verdict, seen)):
+        return refused
+    workers = Workers({}, {})
+    gate = Gate(Restrictions.of_machine(seen, policy), workers, Workloads(workers, {ONE: ()}))
+    answer = gate.ask(asked)
+    return Refusal.of_gate(answer, asked, seen) if isinstance(answer, Denial) else None
 
 
 def test_work_on_a_dead_machine_is_allowed() -> None:
@@ -528,9 +539,9 @@ REFUSING_GROUPS = [
         "an instance refresh of drill-worker is running",
     ),
     (
-        group(replace(member(ONE), scale_in_protected=True)),
+        group(replace(member(ONE), scale_in_protected=True), desired=1),
         ClusterHealth(),
-        "it is protected from scale-in",
+        f"{ONE} is protected from scale-in",
     ),
     (
         of_group(),

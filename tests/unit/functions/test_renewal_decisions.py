@@ -65,6 +65,10 @@ def _read(group, size=3):
     return reading.with_hooks_and_budgets(reading.with_launches(found, ports), ports), state
 
 
+def with_gate(found, *successors):
+    return reading.with_gate(found, renewal(), outside_of(outdated_cluster().world), successors)
+
+
 def facts(group=WORKERS, **changes):
     return replace(_read(group)[0], **changes)
 
@@ -304,6 +308,8 @@ def test_the_stage_of_a_renewal_follows_its_refresh():
 
 def test_a_new_worker_is_released_only_when_an_old_one_may_leave():
     ready = with_successor(facts())
+    assert workers.go_on(renewal(), ATTEMPT, ready).asks_gate_for == (SUCCESSOR,)
+    ready = with_gate(ready, SUCCESSOR)
     move = workers.go_on(renewal(), replace(ATTEMPT, refresh="", drained_at=BEGAN), ready)
     released = replace(ATTEMPT, released=(SUCCESSOR,))
     assert (move.renewal.attempt, move.wake, move.again) == (released, (SUCCESSOR,), SOON)
@@ -380,7 +386,7 @@ def test_each_evicted_pod_needs_a_ready_successor_of_its_own():
 
 def test_a_control_plane_leaves_only_while_all_of_them_vote_and_serve():
     found, state = _read(CONTROL_PLANES)
-    move = control_planes.start(renewal(Stage.WAITING), found, state)
+    move = control_planes.start(renewal(Stage.WAITING), with_gate(found), state)
     assert isinstance(move, Move)
     assert_is(move.renewal, Stage.RUNNING, FOLLOWER)
     assert move.terminate
@@ -404,11 +410,12 @@ def test_a_control_plane_leaves_only_while_all_of_them_vote_and_serve():
 def test_the_leader_waits_for_other_groups_and_a_single_voter_needs_retention():
     found, state = _read(CONTROL_PLANES)
     found = replace(found, others=(renewal(group=CONTROL_PLANES),))
-    assert isinstance(control_planes.start(renewal(), found, state), Move)
+    assert getattr(control_planes.start(renewal(), with_gate(found), state), "terminate", None)
     for one in (FOLLOWER, OTHER_FOLLOWER):
         found = with_member(found, one, template=NEW)
-    assert "leads etcd" in str(control_planes.start(renewal(), found, state))
+    assert "leads etcd" in str(control_planes.start(renewal(), with_gate(found), state))
     found, state = _read(CONTROL_PLANES, 1)
+    found = with_gate(found)
     move = control_planes.start(renewal(), replace(found, others=(renewal(),)), state)
     assert isinstance(move, Move)
     assert move.terminate
