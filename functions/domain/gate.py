@@ -98,7 +98,7 @@ _BEFORE_REBOOT = {
 class Disruption:
     """A reboot or a termination that a feature asks for.
 
-    - `node`: None if the machine has no Node.
+    - `node`: None if the machine has no Node. `former_node` then has the name that it had.
     - `since`: since when the feature wants it.
     - `is_drained`: Regrow has already drained it within its PDBs.
     - `is_silent`: no kubelet would end its pods, so nothing needs to hold it for a drain.
@@ -116,6 +116,7 @@ class Disruption:
     is_silent: bool = False
     successors: tuple[InstanceId, ...] = ()
     together_with: frozenset[InstanceId] = frozenset()
+    former_node: str = ""
 
     @property
     def questions(self) -> list[Question]:
@@ -176,7 +177,8 @@ class Denial:
     def as_manual_repair(self, machine: InstanceId, problem: str) -> AlertMessage:
         """Return the alert that an unhealthy machine needs the operator."""
         text = (
-            f"{sentence(problem)}Regrow leaves it alone, because {sentence(self.reason)}"
+            f"{sentence(problem)}Regrow keeps it, because {sentence(self.reason)}Meanwhile, it may "
+            "hold up renewals and other repairs. "
             f"{sentence(f'It continues when {self.continues_when}').rstrip()}"
         )
         return repair_exhausted(machine, text)
@@ -210,7 +212,7 @@ class Gate:
             subject.opt_out,
             subject.pods,
             tuple(volume.claim for volume in subject.local_volumes),
-            knows_volumes=subject.workloads.volumes is not None,
+            knows_volumes=subject.workloads.volumes is not None and asked.node is not None,
         )
 
     def objections(self, asked: Disruption) -> Iterator[Denial]:
@@ -305,7 +307,9 @@ class _Subject:
     @property
     def local_volumes(self) -> list[Volume]:
         machine, node = self.asked.machine, self.asked.node
-        return self.workloads.local_volumes(machine, node) if node else []
+        if node is None:
+            return self.workloads.left_by({machine, self.asked.former_node})
+        return self.workloads.local_volumes(machine, node)
 
     @property
     def opt_out(self) -> str | None:
@@ -316,6 +320,8 @@ class _Subject:
 
     def data(self) -> _Answer:
         asked, local = self.asked, {volume.claim for volume in self.local_volumes}
+        if asked.node and self.workloads.could_lose_all_copies(asked.node, asked.at_once):
+            return "a volume has its copies on too few Nodes", "one worker goes at a time"
         if not local or are_disposable(asked.group):
             return None
         reason = f"{asked.machine} has the only copy of the local volume of {_claims(local)}"
@@ -363,10 +369,12 @@ class _Subject:
                     reason,
                     f"its pod is Ready again. To let it start, run: {delete_claim(lost[0])}",
                 )
-        claims, pods = {one.claim for one in local}, self.pods
-        owners = {pod.owner for pod in pods if pod.owner and not claims.isdisjoint(pod.claims)}
-        for pod in self.workloads.neighbours:
-            if pod.owner in owners and not (pod.ready or pod.finished or pod in pods):
+        claims, neighbours = {one.claim for one in local}, self.workloads.neighbours
+        # A drain may have moved the pods of these claims off the Node already.
+        owners = {pod.owner for pod in neighbours if pod.owner and claims.intersection(pod.claims)}
+        for pod in neighbours:
+            is_replica = pod.owner in owners and claims.isdisjoint(pod.claims)
+            if is_replica and not (pod.ready or pod.finished):
                 return f"the replica {pod} is not Ready", "it is Ready"
         return None
 

@@ -44,6 +44,8 @@ LEASE_TIMEOUT = timedelta(seconds=40)
 CONDITION_VALID_FOR = timedelta(minutes=15)
 # The Lease of a machine with the right time is up to 10 s old, and reading it takes time too.
 _CLOCK_TOLERANCE = timedelta(seconds=15)
+# The sweep finds each failure within a minute after it counts.
+_SEEN_WITHIN = LEASE_TIMEOUT + timedelta(minutes=1)
 _RUNTIME_ERRORS = ("container runtime", "pleg", "runtime is down", "runtimeready")
 _READY = "Ready"
 _SET_BY_ADMINISTRATOR = (
@@ -244,7 +246,7 @@ def _unready_node(facts: Facts, node: Node, instance: Instance) -> _KubeletFailu
         return None
     if ready.status not in ("False", "Unknown"):
         return None
-    since = max(_on_own_clock(ready.since, facts), instance.launched_at)
+    since = max(_began_on_own_clock(ready.since, facts), instance.launched_at)
     not_ready = f"its Node has not been Ready since {_time(ready.since)}"
     details = f"{not_ready} ({ready.reason}: {ready.message})"
     if ready.status == "False":
@@ -285,7 +287,7 @@ def _configured_conditions(facts: Facts) -> _KubeletFailure | None:
     )
     newest = facts.observed_at + LEASE_TIMEOUT
     found = [
-        (condition.type, max(_on_own_clock(condition.since, facts), launched_at), rule)
+        (condition.type, max(_began_on_own_clock(condition.since, facts), launched_at), rule)
         for condition, rule in _conditions_with_rules(facts)
         if condition.since and condition.heartbeat_at
         if oldest < _on_own_clock(condition.heartbeat_at, facts) <= newest
@@ -340,6 +342,15 @@ def _on_own_clock(written_at: datetime, facts: Facts) -> datetime:
     if not isinstance(facts.node, Node):
         return written_at
     return written_at - clock_offset(facts.node, facts.lease_renewed_at, facts.observed_at)
+
+
+def _began_on_own_clock(written_at: datetime, facts: Facts) -> datetime:
+    """Convert the start of a condition. A wrong clock may have jumped since, so limit its age.
+
+    The repair record keeps the start that Regrow has seen first.
+    """
+    began_at = _on_own_clock(written_at, facts)
+    return began_at if began_at == written_at else max(began_at, facts.observed_at - _SEEN_WITHIN)
 
 
 def last_lease_renewal(facts: Facts) -> datetime | None:

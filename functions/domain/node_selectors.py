@@ -59,6 +59,10 @@ class NodeSelector:
         return any(term and all(one.matches(name, labels) for one in term) for term in self.terms)
 
     @property
+    def values(self) -> set[str]:
+        return {value for term in self.terms for one in term for value in one.values}
+
+    @property
     def names_one_node(self) -> bool:
         """Return whether it asks for a single Node by its name or its host name."""
         return len(self.terms) == 1 and any(

@@ -132,7 +132,8 @@ class Flapping:
     """Failures in a row without a repair step. The first one began at `since`.
 
     `reboot_timeout` is set once a reboot is due because of them, or a replacement if it `replaces`.
-    After a drain that was blocked, the next one is `postponed_until` then.
+    `settings` is a hash of the settings and tags that have decided so. After a drain that was
+    blocked, the next one is `postponed_until` then.
     """
 
     since: datetime
@@ -140,6 +141,7 @@ class Flapping:
     reboot_timeout: timedelta | None = None
     replaces: bool = False
     postponed_until: datetime | None = None
+    settings: str = ""
 
     def __str__(self) -> str:
         return f"it has failed {self.failures} times since {self.since:%FT%TZ}"

@@ -59,6 +59,9 @@ def stranded_alerts(
 def _is_stranded(volume: Volume, pod: Pod, nodes: Collection[Node]) -> bool:
     """Return whether the volume keeps the pod from every Node, also after they recover."""
     admitted = [node for node in nodes if volume.admits(node)]
+    if volume.is_tied_to_nodes:
+        # While its Node exists, the data is intact, and the claim must not be deleted.
+        return not admitted
     if any(fits(pod, node, after_recovery=True) for node in admitted):
         return False
     return not admitted or any(fits(pod, node, after_recovery=True) for node in nodes)

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable, Mapping, Set
 from dataclasses import dataclass, field
 from functools import cached_property
 
@@ -63,6 +63,16 @@ class Workloads:
         ignored -= _claims(pod for pod in pods if not pod.is_daemonset)
         ignored.update(claim for pod in pods for claim in pod.ephemeral_claims)
         return [one for one in self._only_on.get(node.name, ()) if one.claim not in ignored]
+
+    def left_by(self, names: Set[str]) -> list[Volume]:
+        """Return the volumes that ask for a deleted Node by one of these names."""
+        lost = (volume for volume, admitted in self._holders.items() if not admitted)
+        return [volume for volume in lost if not names.isdisjoint(volume.affinity.values)]
+
+    def could_lose_all_copies(self, node: Node, at_once: int) -> bool:
+        """Return whether the Node shares a volume with so few others that all might go at once."""
+        admitted = self._holders.values() if at_once > 1 else ()
+        return any(node.name in names and 1 < len(names) <= at_once for names in admitted)
 
     def volumes_of(self, pod: Pod) -> list[Volume]:
         """Return the pod's volumes that only some Nodes can use."""

@@ -31,11 +31,13 @@ from functions.reconcile.guards import Refusal, guard
 from functions.reconcile.observe import read_facts
 from functions.reconcile.observe_workloads import read_gate
 from functions.reconcile.plan import Plan
-from functions.reconcile.planner import make_plan
+from functions.reconcile.planner import make_plan, plan_undoing
 from functions.reconcile.plans.marks import is_silent_by_probes, markable_pods
 from functions.reconcile.plans.reboot import begin_drain
 from functions.reconcile.ports import Ports
 from functions.settings import Settings
+
+_PODS_NEED_THE_NODE = (Question.DATA, Question.REPLICAS, Question.ONLY_WORKER)
 
 
 @dataclass(frozen=True)
@@ -100,7 +102,7 @@ def pass_gate(
     """Ask the gate about the plan's reboot or termination, unless a guard has refused the plan.
 
     A PDB may open only when its Node is cordoned. So a worker that it keeps from being replaced
-    for a Node condition is drained first.
+    for a Node condition is drained first. A drained machine that must stay gets its pods back.
     """
     facts, verdict = decision.facts, decision.verdict
     asked = None if decision.refusal else disruption_of(decision.plan, verdict, facts)
@@ -118,6 +120,8 @@ def pass_gate(
     drains_first = asked.purpose is Purpose.NODE_CONDITION and asked.group.role is Role.WORKER
     if answer.question is Question.BUDGETS and drains_first and asked.node:
         return replace(decision, plan=Plan(begin_drain(asked.node, verdict.reason, replaces=True)))
+    if answer.question in _PODS_NEED_THE_NODE and asked.is_drained and asked.node:
+        return replace(decision, plan=plan_undoing(verdict, asked.node, facts, answer.reason))
     return replace(decision, refusal=Refusal.of_gate(answer, asked, facts))
 
 

@@ -49,4 +49,5 @@ def disruption_of(plan: Plan, verdict: Verdict, facts: Facts) -> Disruption | No
         terminates=plan.repair_action is RepairAction.REPLACE,
         is_drained=serves and is_cordoned and facts.draining_for_reboot_since is not None,
         is_silent=is_silent,
+        former_node=facts.record.node_name if facts.record else "",
     )

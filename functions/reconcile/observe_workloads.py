@@ -6,11 +6,10 @@ the pods of each machine that is asked about, each only if a question needs it.
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Sequence, Set
 from dataclasses import replace
 from datetime import datetime, timedelta
 
-from functions.domain.alert_texts import repair_exhausted
 from functions.domain.facts import Absent, Unknown, read_or_unknown
 from functions.domain.gate import UNREAD_FOR, Denial, Disruption, Gate, Question
 from functions.domain.outdated import means_no_template
@@ -24,6 +23,7 @@ from functions.reconcile.ports import Ports
 
 # A launch that has failed longer ago says little about EC2's capacity now.
 _FAILED_LAUNCH_COUNTS_FOR = timedelta(minutes=30)
+_VOLUMES_KNOWN_FOR = timedelta(days=7)
 
 
 def read_gate(
@@ -40,46 +40,53 @@ def read_gate(
     gate = Gate(restrictions, cluster.workers, None, has_hook)
     if Question.READ not in questions:
         return gate
-    workloads = read_or_unknown(lambda: read_workloads(asked, cluster, ports, now=now))
-    unread_since = {}
-    for machine in (one.machine for one in asked if one.may_go_on_unread):
-        if isinstance(workloads, Unknown) and (since := _unread_since(machine, ports, now)):
-            unread_since[machine] = since
-    return replace(gate, workloads=workloads, unread_since=unread_since)
+    known = read_or_unknown(lambda: _read_lists(questions, cluster, ports))
+    down = [one.machine for one in asked if one.may_go_on_unread]
+    if isinstance(known, Unknown):
+        times = {machine: _unread_since(machine, ports, now) for machine in down}
+        return replace(gate, workloads=known, unread_since={m: at for m, at in times.items() if at})
+    if known.volumes is None and any(_has_reported_volumes(one, ports, now) for one in down):
+        return replace(gate, workloads=Unknown("Regrow may no longer list PersistentVolumes"))
+    workloads = read_or_unknown(lambda: read_workloads(asked, known, ports, now=now))
+    return replace(gate, workloads=workloads)
 
 
-def note_if_unread(machine: InstanceId, denial: Denial, ports: Ports, *, now: datetime) -> None:
-    """Record when the gate first lacked the machine's workloads."""
-    if denial.question is Question.READ:
+def note_refusal(machine: InstanceId, denial: Denial, ports: Ports, *, now: datetime) -> None:
+    """Record that the machine has local volumes, or when the gate first lacked its workloads."""
+    if denial.question is Question.DATA:
+        ports.store.set_flag(f"local-volumes#{machine}", now=now, within=_VOLUMES_KNOWN_FOR)
+    elif denial.question is Question.READ:
         ports.store.acquire_once(f"workloads-unread#{machine}", now=now, within=2 * UNREAD_FOR)
 
 
+def _has_reported_volumes(machine: InstanceId, ports: Ports, now: datetime) -> bool:
+    return ports.store.flag_set_at(f"local-volumes#{machine}", now=now) is not None
+
+
 def _unread_since(machine: InstanceId, ports: Ports, now: datetime) -> datetime | None:
-    """Return None also if Regrow has left the machine to the operator. No failure undoes that."""
-    if ports.store.flag_set_at(repair_exhausted(machine, "").key, now=now):
+    """Return None also if the machine had local volumes, so that a failure cannot hide them."""
+    if _has_reported_volumes(machine, ports, now):
         return None
     return ports.store.flag_set_at(f"workloads-unread#{machine}", now=now)
 
 
+def _read_lists(questions: Set[Question], cluster: ClusterSnapshot, ports: Ports) -> Workloads:
+    return Workloads(
+        cluster.workers,
+        volumes=ports.kubernetes.volumes() if Question.DATA in questions else None,
+        budgets=ports.kubernetes.exhausted_budgets() if Question.BUDGETS in questions else {},
+    )
+
+
 def read_workloads(
-    asked: Sequence[Disruption],
-    cluster: ClusterSnapshot,
-    ports: Ports,
-    *,
-    now: datetime,
-    known: Workloads | None = None,
+    asked: Sequence[Disruption], found: Workloads, ports: Ports, *, now: datetime
 ) -> Workloads:
-    """Read the workloads. `known` has the volumes and PDBs if the caller has read them.
+    """Add the pods and the obstacles to a launch to the volumes and PDBs that were `found`.
 
     Raises RetryableError if a call fails.
     """
     kubernetes = ports.kubernetes
     questions = {question for one in asked for question in one.questions}
-    found = known or Workloads(
-        cluster.workers,
-        volumes=kubernetes.volumes() if Question.DATA in questions else None,
-        budgets=kubernetes.exhausted_budgets() if Question.BUDGETS in questions else {},
-    )
     nodes = {one.machine: one.node for one in asked if one.node}
     read = [
         machine

@@ -27,7 +27,7 @@ from functions.reconcile.notify import (
     notify_if_lasting,
     notify_or_raise,
 )
-from functions.reconcile.observe_workloads import note_if_unread
+from functions.reconcile.observe_workloads import note_refusal
 from functions.reconcile.observing import is_trouble, record_observation
 from functions.reconcile.plan import STEP_WORDS, DeletePods, OpenCase
 from functions.reconcile.ports import Ports
@@ -178,7 +178,7 @@ def _record(
             within=ANNOTATION_PAUSE_KEPT,
         )
     if refusal and refusal.denial:
-        note_if_unread(request.instance, refusal.denial, ports, now=now)
+        note_refusal(request.instance, refusal.denial, ports, now=now)
     if verdict.has_conflicting_data:
         message = alert_texts.conflicting_data(request.instance, group, verdict.reason)
         notify_or_raise(ports, message, now=now)

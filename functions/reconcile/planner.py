@@ -189,8 +189,15 @@ def _plan_healthy(verdict: Verdict, facts: Facts, policy: Policy) -> tuple[Step,
         return plan_drain_first(verdict, facts, policy.drain)
     if recovered := _plan_recovered(verdict, facts):
         return recovered
+    repair = plan_flapping_repair(verdict, facts, policy)
     # The recovery is recorded first, because a refusal of the repair would stop that too.
-    return () if plan_recovery(facts) else plan_flapping_repair(verdict, facts, policy)
+    return (Requeue(SOON, "it is flapping"),) if repair and plan_recovery(facts) else repair
+
+
+def plan_undoing(verdict: Verdict, node: Node, facts: Facts, reason: str) -> Plan:
+    """Put a drained machine back into service, although it is still unhealthy."""
+    register = _register_again(verdict, node, facts, reason)
+    return Plan((*register, RemoveMarks(node.name, node.uid, reason), Requeue(SOON, reason)))
 
 
 def _plan_recovered(verdict: Verdict, facts: Facts) -> tuple[Step, ...]:

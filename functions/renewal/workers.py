@@ -116,6 +116,8 @@ def go_on(renewal: Renewal, attempt: Attempt, facts: RenewalFacts) -> Move:
     if failed := next_workers.overdue_drain(renewal, attempt, facts):
         return Move(failed)
     draining = next_workers.drained_first(renewal, facts)
+    if draining and draining not in facts.outdated(renewal):
+        return Move(renewal.at_stage(Stage.WAITING, f"{draining} no longer has to go", now))
     if held_since and now - held_since >= _LONGEST_HOLD and not draining:
         return Move(renewal.at_stage(Stage.WAITING, renewal.reason, now))
     # A new worker is empty while it waits. Without it, the refresh would drain a busy one instead.

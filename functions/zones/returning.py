@@ -212,7 +212,9 @@ def disruptions(group: Group, record: ZoneRecord, facts: ZoneFacts) -> list[Disr
 
 
 def _asking(purpose: Purpose, worker: InstanceId, group: Group, facts: ZoneFacts) -> Disruption:
-    return Disruption(purpose, worker, facts.cluster.nodes.get(worker), group, facts.now)
+    node, record = facts.cluster.nodes.get(worker), facts.cluster.records.get(worker)
+    name = record.node_name if record else ""
+    return Disruption(purpose, worker, node, group, facts.now, former_node=name)
 
 
 def _for_return(

@@ -12,7 +12,7 @@ from functions.domain.resources import InstanceId
 from functions.domain.stranded_volumes import zone_without_worker
 from functions.domain.zones import ZoneRecord
 from functions.reconcile.notify import notify
-from functions.reconcile.observe_workloads import note_if_unread, read_gate
+from functions.reconcile.observe_workloads import note_refusal, read_gate
 from functions.reconcile.ports import Ports
 from functions.zones.facts import ZoneFacts
 from functions.zones.returning import disruptions
@@ -44,7 +44,7 @@ def with_gates(
 
 
 def _report_refusal(machine: InstanceId, denial: Denial, facts: ZoneFacts, ports: Ports) -> None:
-    note_if_unread(machine, denial, ports, now=facts.now)
+    note_refusal(machine, denial, ports, now=facts.now)
     if denial.question is Question.DATA:
         message = denial.as_manual_repair(machine, "it stays silent, although its zone is back")
         notify(ports, message, now=facts.now)

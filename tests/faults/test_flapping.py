@@ -196,6 +196,21 @@ def test_a_flapping_worker_that_stays_down_is_repaired_in_spite_of_its_pdb():
     assert run(world, silent, 5, down_s=3600) == ["reboot"]
 
 
+@pytest.mark.parametrize(("steps", "taken"), [("replace", ["replace"]), ("none", [])])
+def test_a_step_that_was_due_is_not_taken_after_the_operator_has_removed_it(steps, taken):
+    world = cluster(ALLOWED | {REPAIR_SILENT_TAG: "replace"})
+    world.pauses[ONE] = replace(pause(ONE), until=NOW + 20 * MINUTE)
+    run(world, not_ready, 19)
+    tags = ALLOWED | {REPAIR_SILENT_TAG: steps}
+    world.groups[WORKERS] = replace(world.groups[WORKERS], tags=tags)
+    assert run(world, not_ready, 6) == taken
+
+
+def test_a_recovery_of_ten_seconds_is_enough_to_begin_the_repair():
+    world = cluster(ALLOWED | {REPAIR_SILENT_TAG: "reboot"})
+    assert run(world, not_ready, 15, down_s=170, up_s=10) == ["reboot"]
+
+
 def test_a_pause_stops_the_repair_but_not_the_count():
     world = cluster(ALLOWED)
     world.pauses[ONE] = replace(pause(ONE), until=NOW + 40 * MINUTE)
@@ -233,7 +248,7 @@ def test_several_flapping_machines_share_one_alert():
 
 
 @pytest.mark.parametrize(
-    "flapping", [None, Flapping(NOW, 2), Flapping(NOW, 4, 7 * MINUTE, True, NOW + MINUTE)]
+    "flapping", [None, Flapping(NOW, 2), Flapping(NOW, 4, 7 * MINUTE, True, NOW + MINUTE, "hash")]
 )
 def test_the_table_keeps_the_count(flapping):
     record = RepairRecord(ONE, WORKERS, NOW, flapping=flapping)

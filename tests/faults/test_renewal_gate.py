@@ -6,9 +6,10 @@ from dataclasses import replace
 
 import pytest
 
-from functions.domain.node_selectors import HOSTNAME_LABEL, NodeSelector
+from functions.domain.node_selectors import HOSTNAME_LABEL, NAME_FIELD, NodeSelector, Requirement
 from functions.domain.renewal import Stage
 from functions.domain.resources import NO_SCALE_DOWN_ANNOTATION, Taint, Toleration
+from functions.domain.volumes import Volume
 from functions.errors import RetryableError
 from regrow.texts.acting_text import terminated
 from tests.faults.databases import (
@@ -88,6 +89,14 @@ def test_a_worker_with_a_local_volume_does_not_hold_up_the_others(tags):
 def test_a_local_volume_counts_although_no_pod_uses_it():
     scene = outdated_cluster()
     add_volume(scene.world, "idle", NODE_LABEL, TWO)
+    assert (renewed(scene), scene.old_left()) == (Stage.STOPPED, [TWO])
+
+
+def test_a_volume_on_two_nodes_does_not_lose_both_at_once():
+    scene = outdated_cluster()
+    scene.tag(renew_percent="100")
+    on_both = NodeSelector(((Requirement(NAME_FIELD, "In", (ONE, TWO)),),))
+    scene.world.volumes.append(Volume("db/mirrored", on_both))
     assert (renewed(scene), scene.old_left()) == (Stage.STOPPED, [TWO])
 
 
@@ -363,6 +372,17 @@ def test_stopping_the_renewal_ends_its_drain():
     scene.request(stop=True)
     scene.run_to_rest(minutes(4))
     assert scene.old_left() == [ONE, TWO, THREE]
+
+
+def test_protecting_the_worker_ends_its_drain():
+    scene = with_operator(ONE, opens=False)
+    scene.request()
+    scene.run_until(lambda: scene.world.nodes[ONE].unschedulable)
+    members = scene.groups[WORKERS].members
+    protected = (replace(one, scale_in_protected=one.id == ONE) for one in members)
+    change_group(scene, WORKERS, members=tuple(protected))
+    scene.run_to_rest(minutes(5))
+    assert (scene.renewal.stage, scene.old_left()) == (Stage.FINISHED, [ONE])
 
 
 def test_without_the_setting_the_renewal_waits_and_its_alert_names_the_setting():

@@ -24,7 +24,7 @@ from tests.faults.driving import Drive
 from tests.faults.operating import alerts_in_status, come_back_after, command
 from tests.faults.renewals import IMAGE, NEW
 from tests.faults.restores import MINUTE, Cluster
-from tests.faults.unhealthy_workers import GPU, Faulty, rungs
+from tests.faults.unhealthy_workers import AT_ONCE, GPU, Faulty, rungs
 from tests.faults.zones import A, B, replaced_elsewhere, zone_returns
 from tests.model.builders import ONE, SETTINGS, TWO, WORKERS
 from tests.model.world import NO_NODE
@@ -99,11 +99,31 @@ def test_if_volumes_cannot_be_read_its_replacement_waits_five_minutes():
     assert rungs(scene.world) == ["reboot", "replace"]
 
 
-def test_a_failed_read_does_not_destroy_a_volume_that_regrow_has_reported():
-    scene = with_silent_database()
+@pytest.mark.parametrize("blinded_by", ["a failure", "a 403", "a deleted Node"])
+def test_a_volume_that_regrow_has_seen_is_kept_when_it_cannot_see_it_any_more(blinded_by):
+    scene = cluster()
+    scene.run(MINUTE)
+    add_local_pod(scene.world, "db-0", ONE)
+    scene.world.silent[ONE] = scene.world.now
     scene.run(8 * MINUTE)
-    scene.world.before = fail_to_list_volumes
-    scene.run(20 * MINUTE)
+    if blinded_by == "a failure":
+        scene.world.before = fail_to_list_volumes
+    scene.world.may_read_volumes = blinded_by != "a 403"
+    if blinded_by == "a deleted Node":
+        del scene.world.nodes[ONE]
+        scene.world.approvals.clear()
+    scene.run(15 * MINUTE)
+    assert rungs(scene.world) == ["reboot"]
+
+
+def test_a_local_volume_is_kept_although_the_pods_cannot_be_read():
+    def fail(call):
+        if call.method == "pods_on":
+            raise RetryableError("Kubernetes failed to list Pods: 504")
+
+    scene = with_silent_database()
+    scene.world.before = fail
+    scene.run(15 * MINUTE)
     assert rungs(scene.world) == ["reboot"]
 
 
@@ -121,6 +141,18 @@ def test_a_serving_worker_is_replaced_for_a_condition_only_without_an_obstacle(o
     effects = faulty.run(4)
     assert (effects == []) if obstacle else ("replace" in effects)
     assert bool({"action-postponed", "repair-exhausted"} & set(faulty.alerts)) is bool(obstacle)
+
+
+@pytest.mark.parametrize("is_disposable", [False, True])
+def test_a_drained_worker_that_must_stay_takes_its_pod_again(is_disposable):
+    tags = AT_ONCE | ({LOCAL_VOLUMES_TAG: "disposable"} if is_disposable else {})
+    faulty = Faulty(tags, reboot_helps=False)
+    world = faulty.world
+    add_volume(world, "data-0", NODE_LABEL, ONE)
+    add_pod(world, "db-0", NO_NODE, "data-0", ready=False)
+    add_local_pod(world, "db-1", TWO, ready=False)
+    assert faulty.run(12)[-3:] == ["reboot", "register", "restore"]
+    assert not world.nodes[ONE].unschedulable
 
 
 def test_a_pdb_at_zero_lets_a_serving_worker_be_replaced_only_after_its_drain():
@@ -205,6 +237,14 @@ def test_a_zone_without_a_worker_gets_ten_minutes_for_a_launch():
 @pytest.mark.parametrize(("label", "value"), [(NODE_LABEL, ONE), (ZONE_LABEL, A)])
 def test_a_pod_that_waits_for_something_else_causes_no_such_alert(label, value):
     assert waits_for(label, value, 15).alerts == []
+
+
+def test_nobody_is_told_to_delete_a_claim_whose_node_only_has_a_taint():
+    scene = waits_for(NODE_LABEL, ONE, 0)
+    taints = (Taint("maintenance", "NoSchedule"),)
+    scene.world.nodes[ONE] = replace(scene.world.nodes[ONE], taints=taints)
+    scene.run(15 * MINUTE)
+    assert scene.alerts == []
 
 
 def test_a_control_plane_in_the_zone_is_no_place_for_the_pod():

@@ -91,3 +91,10 @@ def test_an_unlisted_condition_is_reported_after_five_minutes(off_min):
     assert world.alerts == []
     drive.run(2 * MINUTE)
     assert [name for name, _ in world.alerts] == ["node-condition"]
+
+
+def test_a_jump_of_the_clock_does_not_skip_the_wait_of_a_rule():
+    world, drive = with_clock(0, {f"regrow:condition:{GPU}": "after=480 replace"})
+    report(world, GPU, is_ready=False)
+    world.clocks_off[ONE] = 10 * MINUTE
+    assert seconds_until_step(world, drive) >= 480 - 100

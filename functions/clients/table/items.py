@@ -145,6 +145,7 @@ def _flapping(item: Item) -> Flapping:
         timeout or None,
         bool(item.get("flapping_replaces")),
         _time_or_none(item, "postponed_until"),
+        item.get("flapping_settings", ""),
     )
 
 
@@ -171,6 +172,7 @@ def repair_record_attributes(record: RepairRecord) -> Item:
         "failures": flapping.failures if flapping else None,
         "reboot_timeout_s": int(timeout.total_seconds()) if timeout else None,
         "flapping_replaces": 1 if flapping and flapping.replaces else None,
+        "flapping_settings": (flapping.settings or None) if flapping else None,
         "postponed_until": _text_or_none(flapping.postponed_until if flapping else None),
         "future_renewal": _text_or_none(record.future_renewal),
     }

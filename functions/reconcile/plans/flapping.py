@@ -11,6 +11,7 @@ from __future__ import annotations
 
 from dataclasses import replace
 from datetime import datetime, timedelta
+from hashlib import sha256
 
 from functions.domain.assess import Verdict, claimed_roles
 from functions.domain.durations import duration_text
@@ -28,7 +29,6 @@ from functions.domain.repair_policy import (
     RepairRecord,
     Symptom,
     next_repair,
-    repair_policy_of,
 )
 from functions.domain.resources import Node, Role
 from functions.reconcile.plan import (
@@ -95,14 +95,17 @@ def repair_for_flapping(
 
 
 def mark_as_due(
-    record: RepairRecord, reboot_timeout: timedelta | None, facts: Facts
+    record: RepairRecord, reboot_timeout: timedelta | None, facts: Facts, policy: Policy
 ) -> tuple[Step, ...]:
     """Record that a reboot is due, or without its timeout a replacement. Empty if that is done."""
     flapping, now = record.flapping, facts.observed_at
     if flapping is None or flapping.reboot_timeout or now < (flapping.postponed_until or now):
         return ()
     due = replace(
-        flapping, reboot_timeout=reboot_timeout or _REPLACED_WITHIN, replaces=not reboot_timeout
+        flapping,
+        reboot_timeout=reboot_timeout or _REPLACED_WITHIN,
+        replaces=not reboot_timeout,
+        settings=_settings(facts, policy),
     )
     reason = f"a repair is due, because {flapping}"
     return (RecordUnhealthy(replace(record, flapping=due), reason), Requeue(SOON, reason))
@@ -116,10 +119,10 @@ def plan_flapping_repair(verdict: Verdict, facts: Facts, policy: Policy) -> tupl
         return ()
     if not node.ready or (problem and not problem.kubelet_answers):
         return ()
-    repair = repair_policy_of(verdict.group if verdict.member else None, policy.repair)
     since = facts.draining_for_reboot_since
-    if not repair.repairs_flapping or repair.errors:
-        return _give_up(record, replace(flapping, reboot_timeout=None), "its repair is not due")
+    if flapping.settings != _settings(facts, policy):
+        reason = "the settings have changed, so its next failure decides again"
+        return _give_up(record, replace(flapping, reboot_timeout=None), reason)
     if node.unschedulable and since is None:
         # A person may be working on it. Regrow removes a cordon of its own first.
         return ()
@@ -143,6 +146,13 @@ def plan_flapping_repair(verdict: Verdict, facts: Facts, policy: Policy) -> tupl
         return plan_replacement(ReplaceInstance(record, str(problem)), verdict, facts, policy.drain)
     timeout = flapping.reboot_timeout
     return plan_reboot(problem, record, verdict, facts, policy.drain, timeout=timeout)
+
+
+def _settings(facts: Facts, policy: Policy) -> str:
+    """Return a hash of all that chooses the repair step, because that is taken minutes later."""
+    tags = facts.membership[0].tags if facts.membership else {}
+    own = sorted(tag for tag in tags.items() if tag[0].startswith("regrow:"))
+    return sha256(repr((own, policy.repair)).encode()).hexdigest()[:12]
 
 
 def _give_up(record: RepairRecord, flapping: Flapping, reason: str) -> tuple[Step, ...]:

@@ -107,7 +107,7 @@ def plan_repair(
     elif for_flapping and for_flapping.at <= facts.observed_at < due.at:
         is_reboot = for_flapping.action is RepairAction.REBOOT
         timeout = _reboot_timeout(repair, problem, facts) if is_reboot else None
-        if plan := mark_as_due(record, timeout, facts) or plan_flapping_repair(
+        if plan := mark_as_due(record, timeout, facts, policy) or plan_flapping_repair(
             verdict, facts, policy
         ):
             return plan

@@ -15,6 +15,7 @@ from functions.domain.circuit_breaker import InstanceHealth
 from functions.domain.join_records import NODE_REGISTERED
 from functions.domain.leases import LeaseReading, unreachable_key
 from functions.domain.pod_marks import SilentHosts
+from functions.domain.repair_policy import RepairAction, RepairAttempt, RepairRecord
 from functions.domain.silent_hosts import Host
 from functions.domain.zones import Impairment, ZoneRecord
 from lab.bench.scale.kubernetes import client_certificate, filled, stamp, version_at
@@ -189,6 +190,10 @@ class Table:
             store.save_silent_hosts(SilentHosts(NOW, silent, to_mark))
         for one in silent if scene in ("move", "zone-moves") else ():
             store.set_flag(unreachable_key(one, renewed_at), now=NOW, within=_MINUTE)
+        if scene == "gate":
+            rebooted = (RepairAttempt(RepairAction.REBOOT, NOW - 10 * _MINUTE),)
+            record = RepairRecord(machine(SUBJECT), group_of(SUBJECT), renewed_at, rebooted)
+            store.save_repair_record(record, at=NOW)
         if scene == "zone":
             impairment = Impairment(ZONES[0], NOW - timedelta(seconds=11), "")
             store.save_zone_record(ZoneRecord(impairment, version=1))

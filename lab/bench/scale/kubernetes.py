@@ -104,6 +104,7 @@ class ApiServer:
             "nodes": (self._size, self._node),
             "leases": (self._size, self._lease),
             "volumeattachments": (self._size, self._attachment),
+            "persistentvolumes": (self._size, self._volume),
             "certificatesigningrequests": (self._size // 10, self._request),
         }
         if method != "GET":
@@ -153,6 +154,21 @@ class ApiServer:
         return _object(
             f"csi-{number:064x}", uid(6, number), 1, spec=spec, status={"attached": True}
         )
+
+    def _volume(self, number: int) -> str:
+        """Return a local volume, because those cost the gate most. SUBJECT has none."""
+        host = machine(number + (number == SUBJECT))
+        on_host = {"key": "kubernetes.io/hostname", "operator": "In", "values": [host]}
+        spec: dict[str, object] = {
+            "capacity": {"storage": "100Gi"},
+            "accessModes": ["ReadWriteOnce"],
+            "claimRef": {"namespace": "shop", "name": f"data-{number}", "uid": uid(7, number)},
+            "local": {"path": "/mnt/disks/nvme1"},
+            "storageClassName": "local",
+            "nodeAffinity": {"required": {"nodeSelectorTerms": [{"matchExpressions": [on_host]}]}},
+        }
+        name = f"pvc-{uid(6, number)}"
+        return _object(name, uid(8, number), 1, spec=spec, status={"phase": "Bound"})
 
     def _request(self, number: int) -> str:
         request, certificate, _, _ = client_certificate(number)

@@ -70,6 +70,7 @@ _SCHEDULE = dict.fromkeys((*_FIELDS, "resources"), "")
 _CHECK, _PASS = _queued("leases"), _queued(machine(SUBJECT))
 _TEN = _queued(*map(machine, range(0, 30, len(ZONES))))
 _SENT, _DELETED, _NODES = "SendMessageBatch", "DELETE pods", "list nodes"
+_VOLUMES = "list persistentvolumes"
 _HISTORY = {"do": "report", "incidents": True}
 
 SCENES = {
@@ -84,6 +85,9 @@ SCENES = {
     "check-silent": Scene("a check finds a silent Lease", "remediate", _CHECK, _SENT, 30),
     "move": Scene("a pass moves its pods", "remediate", _PASS, _DELETED, 30),
     "repair": Scene("a pass decides a repair", "remediate", _PASS, _NODES, 900, has_churn=True),
+    "gate": Scene(
+        "the gate permits its replacement", "remediate", _PASS, _VOLUMES, 900, has_churn=True
+    ),
     "dead": Scene("a pass cleans up a terminated worker", "remediate", _PASS, _DELETED),
     "waiting": Scene("a pass waits for its replacement", "remediate", _PASS, _NODES),
     "check-zone": Scene("a check finds a dark zone", "remediate", _CHECK, _SENT, 20, True),
