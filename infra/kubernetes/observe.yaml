@@ -1,5 +1,5 @@
-# The function `read` may see this in the cluster. It can change nothing. The group comes from its
-# client certificate.
+# The function `read` may see this in the cluster, and what optional/ adds. It can change nothing.
+# The group comes from its client certificate.
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRole
 metadata:

@@ -1,4 +1,4 @@
-# These are all rights of the functions `remediate` and `sweep` in the cluster. They can read no
+# These are the rights that the functions `remediate` and `sweep` need in the cluster. They read no
 # Secret. They create only evictions and events about Nodes, and they write one ConfigMap.
 # They list the events of the namespace default, to save those of a failed Node.
 #

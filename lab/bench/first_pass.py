@@ -71,7 +71,7 @@ class OneNode:
                 return {"metadata": _metadata(name), "spec": {"renewTime": renewed}}
             case "GET", [*_, "pods"]:
                 return {"metadata": {}, "items": list(self.pods.values())}
-            case "GET", [*_, "poddisruptionbudgets" | "volumeattachments"]:
+            case "GET", [*_, "persistentvolumes" | "poddisruptionbudgets" | "volumeattachments"]:
                 return {"metadata": {}, "items": []}
             case "POST", [*_, "pods", name, "eviction"]:
                 self.pods.pop(name, None)

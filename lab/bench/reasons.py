@@ -74,6 +74,7 @@ _REASONS: Mapping[str, Mapping[str, str]] = {
         "get poddisruptionbudgets": "find the budget that blocks a pod",
         "list events": "save the Node's Events as evidence",
         "list nodes": "find Nodes by machine, and Nodes for pods",
+        "list persistentvolumes": "find data that exists only on this Node",
         "list poddisruptionbudgets": "find pods that share a budget",
         "list pods": "read the pods on the Node",
         "list volumeattachments": "keep the Node until its volumes are detached",

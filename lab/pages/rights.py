@@ -25,6 +25,8 @@ MANIFESTS = sorted(_KUBERNETES.glob("*.yaml"))
 """The roles and bindings that the page's first table for the cluster shows."""
 INSTALLED = sorted(_KUBERNETES.glob("installed/*.yaml"))
 """The additional rights on a cluster that Regrow did not make. They get a table of their own."""
+OPTIONAL = sorted(_KUBERNETES.glob("optional/*.yaml"))
+"""The rights without which Regrow still works. They get a table of their own."""
 _OF_ALL_ARNS = ("arn:${AWS::Partition}:", "${AWS::Region}:${AWS::AccountId}:")
 """The page leaves out these parts of ARNs, so that its tables stay narrow."""
 _HEAD = """# Permissions
@@ -44,6 +46,19 @@ _NARROWED = (
     "Admission policies narrow what minters and approvers may create and approve: "
     "`infra/kubernetes/mint.yaml`, `infra/kubernetes/approve.yaml`."
 )
+
+_OPTIONAL = """### The optional role
+
+The ClusterRole `regrow:read-workloads` lets Regrow check a
+[disruption](how-it-works/disruptions.md) before it acts:
+
+- PersistentVolumes show which data exists on only one Node, where a pod can go, and which claims
+  are stranded. Without them, Regrow may terminate a machine with local volumes.
+- PDBs let `regrow explain`, `replace` and `drill` show which of them would block a drain.
+
+If Kubernetes refuses the role, an installation or an upgrade prints a warning and goes on.
+`regrow status` then names the command that adds it.
+"""
 
 _INSTALLED = (
     "On a cluster that Regrow did not make, the functions are ServiceAccounts. `regrow heal` gives "
@@ -68,8 +83,8 @@ A key has the role's kind, name and namespace. The namespace of a ClusterRole is
 def page() -> str:
     """Return the whole page as Markdown.
 
-    It has one table for each IAM role and managed policy, sorted by heading. Two tables for the
-    cluster follow: one for `infra/kubernetes`, and one for `infra/kubernetes/installed`.
+    It has one table for each IAM role and managed policy, sorted by heading. Three tables for the
+    cluster follow: for `infra/kubernetes`, and for its folders `installed` and `optional`.
     """
     lines = [_HEAD, "## In AWS: a role for each function and each kind of machine", ""]
     for name, statements in sorted(of_roles()):
@@ -78,6 +93,7 @@ def page() -> str:
     lines += _cluster_table(MANIFESTS)
     lines += ["", _INSTALLED, ""]
     lines += _cluster_table(INSTALLED)
+    lines += ["", _OPTIONAL, *_cluster_table(OPTIONAL)]
     return "\n".join(lines) + "\n"
 
 

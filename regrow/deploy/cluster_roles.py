@@ -16,6 +16,7 @@ from typing import Any
 import yaml
 from botocore.exceptions import ClientError
 
+from functions.domain.printable import excerpt
 from infra.node.base.function_credentials import FUNCTION_GROUPS, TOKEN, way_of
 from regrow.aws import names
 from regrow.aws.groups import control_planes
@@ -27,6 +28,9 @@ MANIFESTS = sorted(KUBERNETES.glob("*.yaml"))
 """The roles, bindings and policies that `bundled` always reads."""
 OF_TOKENS = sorted(KUBERNETES.glob("tokens/*.yaml"))
 """These manifests are applied only if at least one function uses a token."""
+OPTIONAL = sorted(KUBERNETES.glob("optional/*.yaml"))
+"""A deployment goes on if the cluster refuses these manifests."""
+OPTIONAL_ROLE = "regrow:read-workloads"
 
 
 def apply_roles(cluster: str, session: Any, say: Callable[[str], None]) -> str | None:
@@ -38,7 +42,7 @@ def apply_roles(cluster: str, session: Any, say: Callable[[str], None]) -> str |
     - The cluster is new, so its first control plane will apply the rights.
     - The cluster has no SSM document for this, because `create` did not make it.
     """
-    by_hand = "kubectl apply -f infra/kubernetes"
+    by_hand = "kubectl apply -f infra/kubernetes -f infra/kubernetes/optional"
     document = names.resource(cluster, "rights")
     try:
         ssm = session.client("ssm")
@@ -64,13 +68,24 @@ def apply_roles(cluster: str, session: Any, say: Callable[[str], None]) -> str |
         instances = control_planes(cluster, session.client("autoscaling"))
         # If no control plane is in service yet, use the instance that created the cluster.
         instances = instances or [creators[0]["Value"]]
-        manifests = bundled(revoked)
-        failure = apply(ssm, document, instances, manifests, say)
+        failure = apply(ssm, document, instances, bundled(revoked), say)
+        if failure and OPTIONAL_ROLE in failure:
+            say(without_optional_role(failure, "Allow it, and run this command again."))
+            failure = apply(ssm, document, instances, bundled(revoked, optional=False), say)
     except (ClientError, ValueError) as error:
         failure = str(error)
     if not failure:
         return None
     return f"{failure}; run this again, or {by_hand}"
+
+
+def without_optional_role(refusal: str, remedy: str) -> str:
+    """Return one line that says what Regrow lacks, because the cluster has refused the role."""
+    reason = excerpt(" ".join(refusal.split()), 300)
+    return (
+        f"Warning: the optional ClusterRole {OPTIONAL_ROLE} was refused. Without it, Regrow may "
+        f"terminate machines with local volumes. {remedy} ({reason})"
+    )
 
 
 def _has_document(name: str, ssm: Any) -> bool:
@@ -127,18 +142,20 @@ def apply(
     return failure
 
 
-def bundled(revoked: Set[str] = frozenset()) -> str:
+def bundled(revoked: Set[str] = frozenset(), *, optional: bool = True) -> str:
     """Return all objects as one List, compressed so that it fits into a command's parameter.
 
     The format is JSON, gzip, base64. A `revoked` group gets no rights. The ServiceAccounts that its
     functions use instead get them.
     """
-    files = [*MANIFESTS, *OF_TOKENS] if revoked else MANIFESTS
+    files = [*MANIFESTS, *OPTIONAL, *(OF_TOKENS if revoked else ())]
     manifests: list[dict[str, Any]] = []
     for file in files:
         documents = yaml.safe_load_all(file.read_text())
         manifests += filter(None, documents)
     kept = [manifest for manifest in manifests if not _binds(manifest, revoked)]
+    if not optional:
+        kept = [one for one in kept if not one["metadata"]["name"].startswith(OPTIONAL_ROLE)]
     object_list = {"apiVersion": "v1", "kind": "List", "items": kept}
     return _packed(object_list)
 

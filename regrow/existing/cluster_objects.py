@@ -2,7 +2,7 @@
 
 The objects come from the manifests in infra/kubernetes. There are three sets: `regrow install`
 applies the set to observe, `regrow heal` the set to heal, and `regrow secure-joins` the set to
-join.
+join. `regrow install` also tries the optional set.
 """
 
 from __future__ import annotations
@@ -18,6 +18,7 @@ from kubernetes.dynamic.exceptions import NotFoundError
 from regrow import PROJECT
 from regrow.basics.changes import Action, Change
 from regrow.basics.progress import Say
+from regrow.deploy.cluster_roles import OPTIONAL_ROLE
 from regrow.existing.cluster import ConnectedCluster, ExistingCluster
 
 _MANIFESTS = PROJECT / "infra" / "kubernetes"
@@ -41,6 +42,12 @@ def objects_to_observe(*, on_eks: bool) -> Objects:
     if on_eks:
         return _read("observe.yaml")
     return [*_roles("observe.yaml"), *_read("installed/accounts.yaml")]
+
+
+def optional_objects(*, on_eks: bool) -> Objects:
+    """Return the role that lists PersistentVolumes and PDBs, and then its bindings."""
+    manifest = "optional/read-workloads.yaml"
+    return _read(manifest) if on_eks else [*_roles(manifest), *_bindings_of(OPTIONAL_ROLE)]
 
 
 def objects_to_heal(*, on_eks: bool) -> Objects:

@@ -35,6 +35,7 @@ from regrow.existing.connecting import connect_cluster
 from regrow.existing.group_tags import missing_tags, tag_changes
 from regrow.existing.install_checks import OUTSIDE_VPC, checks
 from regrow.existing.network import network_of
+from regrow.existing.optional_role import optional_role_changes
 from regrow.existing.stages import access_changes, rights_to_give, rights_to_take, settings_of
 from regrow.existing.stopping import healed_groups
 from regrow.existing.tokens import accounts_of, new_tokens
@@ -104,6 +105,7 @@ def _plan(cluster: ConnectedCluster, deployer: Deployer) -> Plan:
     deployment = deployer.plan(before_functions=access_changes(cluster, heals=heals))
     changes = [
         *rights_to_give(cluster, heals=heals, joins=cluster.admits_machines, replaces_code=True),
+        *optional_role_changes(cluster),
         *deployment.changes,
         *(() if heals else rights_to_take(cluster)),
     ]

@@ -44,6 +44,7 @@ from regrow.existing.group_tags import (
 )
 from regrow.existing.launch_advice import advice_to_undo
 from regrow.existing.launch_templates import profile_of, templates_of
+from regrow.existing.optional_role import optional_role_deletions
 from regrow.existing.protecting import (
     healed_control_planes,
     kept_backups,
@@ -194,6 +195,7 @@ def _changes(cluster: ConnectedCluster) -> Iterator[Change]:
     yield from _credential_deletions(cluster.name, account)
     if eks := cluster.api.eks:
         yield from entry_deletions(cluster.name, eks.name, account.client("eks"))
+    yield from optional_role_deletions(cluster)
     yield from object_deletions(cluster, objects_of(cluster, heals=True, joins=True, marks=True))
     for group in cluster.groups:
         yield from tag_removals(group, account)

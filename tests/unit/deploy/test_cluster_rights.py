@@ -30,6 +30,7 @@ class Account:
     becomes: Mapping[str, dict[str, Any]] = field(default_factory=lambda: {ONE: DONE, TWO: DONE})
     tokens: tuple[str, ...] = ()
     document: bool = True
+    refused: str = ""
     asked: list[str] = field(default_factory=list)
     sent: str = ""
 
@@ -60,12 +61,24 @@ class Account:
         return {"Command": {"CommandId": "1"}}
 
     def get_command_invocation(self, CommandId: str, InstanceId: str) -> dict[str, Any]:  # noqa: N803
+        if self.refused in self.bound():
+            return FAILED | {"StandardErrorContent": f'"{self.refused}" is forbidden:\nby policy'}
         return self.becomes[InstanceId]
+
+    def items(self) -> list[dict[str, Any]]:
+        return list(json.loads(gzip.decompress(base64.b64decode(self.sent)))["items"])
+
+    def bound(self) -> dict[str, set[str]]:
+        """Return the names of the subjects of each role that the sent manifests bind."""
+        found: dict[str, set[str]] = {}
+        for one in self.items():
+            for subject in one.get("subjects", ()):
+                found.setdefault(one["roleRef"]["name"], set()).add(subject["name"])
+        return found
 
     def subjects(self) -> set[str]:
         """Return the names of the subjects to which the sent manifests grant rights."""
-        items = json.loads(gzip.decompress(base64.b64decode(self.sent)))["items"]
-        return {subject["name"] for one in items for subject in one.get("subjects", ())}
+        return set().union(*self.bound().values())
 
 
 def brought(account: Account) -> tuple[str | None, str]:
@@ -80,13 +93,39 @@ def test_one_control_plane_applies_the_rights_for_the_whole_cluster() -> None:
     assert {"regrow:remediators", "regrow:minters", "regrow:approvers"} <= account.subjects()
 
 
+@pytest.mark.parametrize(
+    ("tokens", "readers"),
+    [
+        ((), {"regrow:remediators", "regrow:observers"}),
+        (("remediate",), {"remediate", "read", "regrow:observers"}),
+    ],
+)
+def test_whoever_decides_or_explains_may_read_volumes(
+    tokens: tuple[str, ...], readers: set[str]
+) -> None:
+    account = Account(tokens=tokens)
+    brought(account)
+    assert account.bound()["regrow:read-workloads"] == readers
+
+
+def test_a_deployment_goes_on_without_the_optional_role_but_not_without_another() -> None:
+    account = Account(tokens=("read",), refused="regrow:read-workloads")
+    why, said = brought(account)
+    assert why is None
+    assert "the optional ClusterRole regrow:read-workloads was refused" in said
+    assert "is forbidden: by policy" in said
+    assert "regrow:remediate" in account.bound()
+    assert "is forbidden" in str(brought(Account(refused="regrow:remediate"))[0])
+
+
 def test_another_control_plane_is_asked_only_if_the_command_did_not_run() -> None:
     account = Account({ONE: NOT_DELIVERED, TWO: DONE})
     assert brought(account)[0] is None
     assert account.asked == [ONE, TWO]
     account = Account({ONE: FAILED, TWO: DONE})
     why, _ = brought(account)
-    assert why == f"{ONE}: Failed no API; run this again, or kubectl apply -f infra/kubernetes"
+    by_hand = "kubectl apply -f infra/kubernetes -f infra/kubernetes/optional"
+    assert why == f"{ONE}: Failed no API; run this again, or {by_hand}"
     assert account.asked == [ONE]
 
 
