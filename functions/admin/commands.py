@@ -41,6 +41,7 @@ from functions.admin.explain import explain_cluster, explain_machine
 from functions.admin.health_checks import slow_health_checks
 from functions.admin.history import case_report, recent_incidents
 from functions.admin.machine_names import ENDED_LATELY, find_machine, named_id
+from functions.admin.optional_role import as_observer, missing_permissions
 from functions.admin.ports import AdminPorts
 from functions.admin.readiness_report import readiness_in_overview
 from functions.admin.renewal_report import renewals_report
@@ -120,7 +121,7 @@ def handle_reading(
             raise RefusedError(
                 f"this function only reads; regrow-{settings.cluster}-drill does {verb!r}"
             )
-    return handle(request, admin, settings, now=now)
+    return handle(request, as_observer(admin), settings, now=now)
 
 
 def handle(
@@ -262,6 +263,9 @@ def _explain(
         "readiness": readiness_in_overview(groups, admin.ports, settings, now=now),
         "slow_health_checks": slow_health_checks(groups, admin.ports),
         "size_warnings": size_warnings(len(overview.cluster.joined_zones)),
+        "missing_permissions": missing_permissions(
+            overview.cluster, admin.ports.kubernetes, settings
+        ),
     }
 
 

@@ -123,7 +123,7 @@ def _risk(
     notes = [f"Note that {one.reason}.{_CONSEQUENCES.get(one.question, '')}" for one in denials]
     if isinstance(gate.workloads, Unknown):
         notes.append(f"Regrow cannot tell where its pods would go: {gate.workloads.reason}.")
-    return {"risk": " ".join(notes)} if notes else {}
+    return {"risk": "\n".join(notes)} if notes else {}
 
 
 def needed_by_etcd(

@@ -150,6 +150,12 @@ class KubernetesClient:
     def exhausted_budgets(self) -> Mapping[str, frozenset[str]]:
         return workloads.exhausted_budgets(self._api)
 
+    def exhausted_budgets_if_allowed(self) -> Mapping[str, frozenset[str]]:
+        return workloads.exhausted_budgets_if_allowed(self._api)
+
+    def may_list_volumes(self) -> bool:
+        return workloads.may_list_volumes(self._api)
+
     def volumes(self) -> tuple[Volume, ...] | None:
         return workloads.volumes(self._api)
 

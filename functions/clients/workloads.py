@@ -78,6 +78,17 @@ def volumes(api: KubernetesApi) -> tuple[Volume, ...] | None:
         raise
 
 
+def may_list_volumes(api: KubernetesApi) -> bool:
+    """Ask for one PersistentVolume, and return False if RBAC forbids that."""
+    try:
+        api.ask("list PersistentVolumes", "CoreV1Api", "list_persistent_volume", limit=1)
+    except ApiError as error:
+        if error.code == 403:
+            return False
+        raise
+    return True
+
+
 def _volume(raw: dict[str, Any]) -> Volume | None:
     claim, affinity = raw["spec"].get("claimRef"), raw["spec"].get("nodeAffinity", {})
     if not claim or "required" not in affinity or raw.get("status", {}).get("phase") != "Bound":
@@ -105,6 +116,15 @@ def exhausted_budgets(api: KubernetesApi) -> Mapping[str, frozenset[str]]:
             nodes = (node for node, labels in evictable(namespace) if selects(selector, labels))
             found[f"{namespace}/{name}"] = frozenset(nodes)
     return found
+
+
+def exhausted_budgets_if_allowed(api: KubernetesApi) -> Mapping[str, frozenset[str]]:
+    try:
+        return exhausted_budgets(api)
+    except ApiError as error:
+        if error.code == 403:
+            return {}
+        raise
 
 
 def _needs_budget(pod: dict[str, Any]) -> bool:

@@ -324,6 +324,12 @@ class Kubernetes(Protocol):
     def exhausted_budgets(self) -> Mapping[str, frozenset[str]]:
         """Return each disruption budget that allows no eviction, with the Nodes of its pods."""
 
+    def exhausted_budgets_if_allowed(self) -> Mapping[str, frozenset[str]]:
+        """Return the same, or none without the permission. No action may rely on this."""
+
+    def may_list_volumes(self) -> bool:
+        """Return whether this identity may list PersistentVolumes. This is one small call."""
+
     def version(self) -> str:
         """Return the version of the API server, such as v1.36.3."""
 

@@ -14,6 +14,7 @@ names of some fields need a translation:
 
 from __future__ import annotations
 
+import shlex
 from collections import Counter, defaultdict
 from collections.abc import Iterable, Iterator
 from datetime import datetime, timedelta
@@ -249,12 +250,24 @@ def _status(overview: Answer, region: str, installed: bool) -> Iterator[Renderab
         yield ""
         yield f"Warning: {warning}"
         yield f"Name a load balancer: {follow_up('regrow', 'install', '--api', 'HOST:PORT')}"
+    yield from _missing_permissions(overview)
     for alert in (one for one in _alerts(overview) if one is not zone):
         yield ""
         yield Text(f"Alert: {alert['subject']}", style="bold")
         yield indented(alert["text"])
     yield from pauses(overview)
     yield from _suspensions(overview)
+
+
+def _missing_permissions(overview: Answer) -> Iterator[RenderableType]:
+    for missing in overview.get("missing_permissions") or ():
+        command = shlex.split(missing["command"])
+        yield ""
+        yield f"Warning: Regrow may not {missing['permission']}. {missing['effect']}"
+        yield f"To add the ClusterRole {missing['role']}, run as a cluster administrator:"
+        yield indented(follow_up(*command))
+        if "install" in command[:2]:
+            yield "After `regrow install --write`, apply its read-workloads.yaml instead."
 
 
 def pauses(overview: Answer) -> Iterator[str]:

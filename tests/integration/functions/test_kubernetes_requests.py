@@ -459,6 +459,25 @@ def test_volume_attachments_of_other_nodes_do_not_count() -> None:
     assert server.requests[0].path == "/apis/storage.k8s.io/v1/volumeattachments?limit=500"
 
 
+def test_one_small_call_shows_whether_volumes_may_be_listed() -> None:
+    page = {"metadata": {"continue": "more"}, "items": []}
+    with answering(answer_json(page)) as server:
+        assert edge(server).may_list_volumes()
+    assert [one.path for one in server.requests] == ["/api/v1/persistentvolumes?limit=1"]
+
+
+def test_only_a_403_means_that_the_optional_role_is_missing() -> None:
+    with answering(answer_json({"kind": "Status"}, 403)) as server:
+        assert not edge(server).may_list_volumes()
+        assert edge(server).exhausted_budgets_if_allowed() == {}
+        with pytest.raises(RetryableError):
+            edge(server).exhausted_budgets()
+    with answering(answer_json({"kind": "Status"}, 500)) as server:
+        for read in (edge(server).may_list_volumes, edge(server).exhausted_budgets_if_allowed):
+            with pytest.raises(RetryableError):
+                read()
+
+
 def test_an_event_names_its_node_and_is_shortened_to_the_limit_of_the_api() -> None:
     with answering(answer_json({"metadata": {}}, 201)) as server:
         edge(server).create_event(node(), NodeEvent("Fenced", "é" * 1000, is_warning=True), at=NOW)

@@ -97,6 +97,14 @@ class FakeKubernetes(FakeService):
             others = {key: text for key, text in node.annotations.items() if key not in own}
             self._write(node, annotations=others | own if forbidden else others)
 
+    def exhausted_budgets_if_allowed(self) -> dict[str, frozenset[str]]:
+        """One role lets an observer read volumes and PDBs."""
+        return self.exhausted_budgets() if self.world.may_read_volumes else {}
+
+    def may_list_volumes(self) -> bool:
+        with self.call("may_list_volumes") as world:
+            return world.may_read_volumes
+
     def volumes(self):
         with self.call("volumes") as world:
             return tuple(world.volumes) if world.may_read_volumes else None

@@ -1,0 +1,8 @@
+"""Give a machine of the model a local volume."""
+
+from functions.domain.node_selectors import NAME_FIELD, NodeSelector, Requirement
+from functions.domain.volumes import Volume
+
+
+def local_volume(node_name, claim="db/data-0"):
+    return Volume(claim, NodeSelector(((Requirement(NAME_FIELD, "In", (node_name,)),),)))

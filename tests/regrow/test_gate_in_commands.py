@@ -1,0 +1,94 @@
+"""What `status`, `explain`, `replace` and `drill` say about the gate and its permission."""
+
+import json
+from dataclasses import replace
+
+import pytest
+
+from functions.admin.commands import handle, handle_reading
+from functions.domain.repair_policy import REPAIR_SILENT_TAG
+from functions.domain.resources import Condition
+from functions.errors import RetryableError
+from tests.model.builders import NOW, ONE, SETTINGS, WORKERS, machine
+from tests.model.fakes import desk_of
+from tests.model.worlds import a_cluster
+from tests.regrow.installed import run, serve
+from tests.regrow.local_volumes import local_volume
+
+
+def failing(method):
+    def fail(call):
+        if call.method == method:
+            raise RetryableError(f"{method} has failed")
+
+    return fail
+
+
+def words(text):
+    return " ".join(text.split())
+
+
+@pytest.mark.parametrize(("api", "verb"), [("", "deploy"), ("https://api.test", "install")])
+def test_status_names_the_missing_permission_and_keeps_its_exit_code(functions, api, verb):
+    world = a_cluster()
+    serve(functions, world, replace(SETTINGS, api_server=api))
+    assert "persistentvolumes" not in run("status").stdout
+    assert json.loads(run("status", "-o", "json").stdout)["missing_permissions"] == []
+
+    world.may_read_volumes = False
+    world.calls.clear()
+    result = run("status")
+    assert result.exit_code == 0
+    assert [call.method for call in world.calls if "volumes" in call.method] == ["may_list_volumes"]
+    command = f"regrow {verb} --cluster {SETTINGS.cluster}"
+    for part in ("no local volumes", "no stranded claims", f"{command} --region us-east-1"):
+        assert part in words(result.stdout)
+    (missing,) = json.loads(run("status", "-o", "json").stdout)["missing_permissions"]
+    assert (missing["permission"], missing["command"]) == ("list persistentvolumes", command)
+
+
+def test_a_failed_call_is_no_missing_permission(functions):
+    world = a_cluster()
+    world.before = failing("may_list_volumes")
+    serve(functions, world)
+    result = run("status", "-o", "json")
+    assert (result.exit_code, json.loads(result.stdout)["missing_permissions"]) == (0, None)
+
+
+def test_an_observer_who_may_not_list_pdbs_shows_no_refusal_for_that():
+    world = a_cluster(3, volumes=False)
+    tags = {"regrow:condition:Hot": "after=0 replace", REPAIR_SILENT_TAG: "replace"}
+    world.groups[WORKERS] = replace(world.groups[WORKERS], tags=tags)
+    hot = (*world.nodes[ONE].conditions, Condition("Hot", "True", since=NOW))
+    world.nodes[ONE] = replace(world.nodes[ONE], conditions=hot)
+    world.before = failing("exhausted_budgets")
+
+    def answer(function, verb, **more):
+        return function({"do": verb, "machine": ONE, **more}, desk_of(world), SETTINGS, now=NOW)
+
+    assert "could not be read" in answer(handle_reading, "explain")["refused"]
+    world.may_read_volumes = False
+    assert "could not be read" in answer(handle, "explain")["refused"]
+    explained = answer(handle_reading, "explain")
+    assert explained["plan"]
+    assert explained["refused"] is None
+    assert "risk" not in answer(handle_reading, "replace", dry_run=True)
+
+
+@pytest.mark.parametrize(
+    ("verb", "victim"), [("drill", ONE), ("replace", ONE), ("replace", machine(0xC1))]
+)
+def test_the_objections_stand_before_the_question(functions, verb, victim):
+    world = a_cluster(3, volumes=False, control_planes=3)
+    serve(functions, world)
+    assert "Note" not in run(verb, victim, input="n\n").stderr
+    node = world.nodes[victim]
+    world.volumes.append(local_volume(node.name))
+    world.nodes[victim] = replace(node, annotations={"regrow.dev/do-not-evict": "true"})
+    result = run(verb, victim, input="n\n")
+    plan, data, opt_out, question, *_ = result.stderr.splitlines()
+    assert plan.startswith(f"This terminates {victim}")
+    assert data.endswith("the claim db/data-0. That data is lost with it.")
+    assert opt_out.endswith("has the annotation regrow.dev/do-not-evict.")
+    assert (question.startswith("Go on?"), result.exit_code) == (True, 1)
+    assert f"{data}\n{opt_out}" in run(verb, victim, "--dry-run").stdout
