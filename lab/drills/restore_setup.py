@@ -31,6 +31,7 @@ AS_INIT = (
     SHORT_WAIT,
     'settings.REGROW_REPAIR_FLAPPING = "yes"',
     'settings.REGROW_DRAIN_OVERDUE = "delete-in-time"',
+    'settings.REGROW_RENEW_DRAIN_FIRST = "yes"',
     'settings.REGROW_REHEARSE = "yes"',
 )
 """What the file of `regrow init` says about restores, and all its settings."""

@@ -59,7 +59,7 @@ def write_file(
     name, manifests = file.stem, Path(__file__).with_name("manifests.yaml")
     identity = "on" if has_identity else "off"
     parts = [
-        first_file(name, KUBERNETES, "3", workers=3, pod_identity=identity),
+        first_file(name, KUBERNETES, "3", pod_identity=identity),
         _ADDED.format(manifests=_quoted(str(manifests))),
         _VOLUMES.format(tag=TAG, name=name) if has_volumes else "",
         f"[builder]\nsystem = {_quoted(system)}",

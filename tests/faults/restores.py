@@ -42,6 +42,7 @@ OF_INIT = {
     "REGROW_RESTORE_WAIT_S": "10",
     "REGROW_DRAIN_OVERDUE": "delete-in-time",
     "REGROW_REPAIR_FLAPPING": "yes",
+    "REGROW_RENEW_DRAIN_FIRST": "yes",
     "REGROW_REHEARSE": "yes",
     "REGROW_SAVE_JOURNALS": "yes",
 }

@@ -41,7 +41,8 @@ instance_type = "t3.medium"
 
 # Each group of workers has its own table.
 [workers.worker]
-count = {workers}
+# One for each zone, so that a pod whose volume is tied to a zone finds a worker there.
+count = 3
 instance_types = ["t3.medium"]
 
 # flannel ignores every NetworkPolicy. docs/workloads.md has an add-on that enforces them.
@@ -70,6 +71,8 @@ REGROW_SAVE_JOURNALS = "yes"
 # If a machine must end and a PodDisruptionBudget still holds a pod, delete the pod in time for its
 # grace period.
 REGROW_DRAIN_OVERDUE = "delete-in-time"
+# Let a renewal cordon and drain a worker whose PodDisruptionBudget opens only during a drain.
+REGROW_RENEW_DRAIN_FIRST = "yes"
 # Take a snapshot of etcd each minute. A large database lengthens this interval.
 REGROW_FREQUENT_SNAPSHOT_S = "60"
 # If EC2 has terminated most control planes and the data is fresh, restore after this many seconds.
@@ -79,14 +82,11 @@ REGROW_REHEARSE = "yes"
 """
 
 
-def first_file(
-    name: str, kubernetes: str, control_planes: str, *, workers: int = 2, pod_identity: str = "on"
-) -> str:
+def first_file(name: str, kubernetes: str, control_planes: str, *, pod_identity: str = "on") -> str:
     return _FILE.format(
         name=name,
         kubernetes=kubernetes,
         control_planes=control_planes,
-        workers=workers,
         pod_identity=pod_identity,
         url=FLANNEL_URL,
         sha256=FLANNEL_SHA256,

@@ -34,6 +34,7 @@ def test_the_example_file_is_a_valid_cluster_description() -> None:
         "REGROW_DRAIN_OVERDUE": "delete-in-time",
         "REGROW_FREQUENT_SNAPSHOT_S": "60",
         "REGROW_RESTORE_WAIT_S": "10",
+        "REGROW_RENEW_DRAIN_FIRST": "yes",
         "REGROW_REHEARSE": "yes",
         "REGROW_MARK_PODS": "yes",
         "REGROW_SAVE_JOURNALS": "yes",
