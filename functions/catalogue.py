@@ -11,6 +11,7 @@ from functions.domain import renewal_tags, repair_policy, resources
 from functions.domain.condition_rules import RULE_TAG
 from functions.domain.lifecycle_hooks import HOLD_LAUNCHES_TAG
 from functions.domain.silent_hosts import MOVE_PODS_TAG
+from functions.domain.volumes import LOCAL_VOLUMES_TAG
 from functions.settings import OLDER_NAMES
 
 
@@ -100,6 +101,7 @@ GROUP_TAGS = (
     Entry(HOLD_LAUNCHES_TAG, "", "the group must have the lifecycle hook regrow-launch"),
     Entry(resources.PAUSE_TAG, "", "pauses the group: a time in UTC, a space and a reason"),
     Entry(MOVE_PODS_TAG, "yes", "no keeps the pods on silent hosts of this group"),
+    Entry(LOCAL_VOLUMES_TAG, "keep", "disposable lets Regrow delete data on local volumes"),
     Entry(resources.SURVIVE_ZONES_TAG, "", "yes allows zonal shifts and standby if a zone fails"),
     _overriding(repair_policy.IMPAIRED_AFTER_TAG, "IMPAIRED_AFTER_S"),
     _overriding(repair_policy.SILENT_AFTER_TAG, "SILENT_AFTER_S"),

@@ -19,7 +19,7 @@ from functions.domain.lifecycle_hooks import (
     LifecycleHook,
 )
 from functions.domain.policy import Mode
-from functions.domain.printable import command_line
+from functions.domain.printable import command_line, quoted
 from functions.domain.renewal_tags import read_renewal_tags
 from functions.domain.repair_policy import (
     REPAIR_IMPAIRED_TAG,
@@ -37,6 +37,7 @@ from functions.domain.resources import (
     Role,
     Transition,
 )
+from functions.domain.volumes import DISPOSABLE, LOCAL_VOLUMES_TAG
 from functions.reconcile.cluster_snapshot import ClusterSnapshot
 from functions.settings import Settings
 
@@ -190,6 +191,16 @@ def _tag_problems(
         yield f"Regrow renews no machine there, because of the invalid tag {error}.", ""
     for error in rule_errors(group.tags):
         yield f"Regrow does not repair a condition, because {error}.", ""
+    for error in local_volumes_errors(group.tags):
+        yield f"Regrow keeps machines with local volumes there, because {error}.", ""
+
+
+def local_volumes_errors(tags: Mapping[str, str]) -> list[str]:
+    """Return what is wrong with the tag about local volumes."""
+    value = tags.get(LOCAL_VOLUMES_TAG, "keep")
+    if value.strip().lower() in (DISPOSABLE, "keep"):
+        return []
+    return [f"{LOCAL_VOLUMES_TAG} is {quoted(value)}; it must be {DISPOSABLE} or keep"]
 
 
 def _is_from_install(group: Group, settings: Settings) -> bool:

@@ -109,6 +109,12 @@ Parameters:
     AllowedPattern: "^([1-9][0-9]?|100)?$"
     ConstraintDescription: a whole number from 1 to 100, or nothing
     Description: How many extra workers a renewal launches at once, in percent of the group. Empty means one worker.
+  LocalVolumes:
+    Type: String
+    Default: ""
+    AllowedPattern: "^(disposable|keep)?$"
+    ConstraintDescription: disposable or keep
+    Description: With disposable, Regrow may terminate workers with their local PersistentVolumes. Empty means keep.
   LaunchHookTimeoutSeconds:
     Type: Number
     Default: 600
@@ -156,6 +162,7 @@ Conditions:
   HasRenewWindow: !Not [!Equals [!Ref RenewWindow, ""]]
   HasMaxAge: !Not [!Equals [!Ref MaxAge, ""]]
   HasRenewPercent: !Not [!Equals [!Ref RenewPercent, ""]]
+  HasLocalVolumes: !Not [!Equals [!Ref LocalVolumes, ""]]
   SurvivesZones: !Equals [!Ref SurviveZones, "true"]
   HasOptions: !Not [!Equals [!Ref Options, ""]]
   HasServiceGroup: !Not [!Equals [!Ref ServiceVpcId, ""]]
@@ -252,6 +259,7 @@ Resources:
         - !If [HasRenewWindow, {Key: "regrow:renew-window", Value: !Ref RenewWindow, PropagateAtLaunch: false}, !Ref "AWS::NoValue"]
         - !If [HasMaxAge, {Key: "regrow:max-age", Value: !Ref MaxAge, PropagateAtLaunch: false}, !Ref "AWS::NoValue"]
         - !If [HasRenewPercent, {Key: "regrow:renew-percent", Value: !Ref RenewPercent, PropagateAtLaunch: false}, !Ref "AWS::NoValue"]
+        - !If [HasLocalVolumes, {Key: "regrow:local-volumes", Value: !Ref LocalVolumes, PropagateAtLaunch: false}, !Ref "AWS::NoValue"]
       # The hook is part of the group, so that it also holds the very first machine. A machine that
       # Regrow does not let in never becomes a worker.
       LifecycleHookSpecificationList:

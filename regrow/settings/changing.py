@@ -19,6 +19,7 @@ from functions.domain.repair_policy import RepairPolicy, repair_policy_of
 from functions.domain.resources import JOINS_TAG, MODE_TAG, Group
 from functions.domain.silent_hosts import MOVE_PODS_TAG
 from functions.settings import FREQUENT_SNAPSHOTS, SAVE_JOURNALS
+from functions.sweep.group_setup import local_volumes_errors
 from regrow.advice import in_code
 from regrow.basics.changes import Plan
 from regrow.deploy.configuring import limits_changes, settings_changes
@@ -188,6 +189,7 @@ def _tag_errors(key: str, value: str, group: Group) -> list[str]:
         *(f"{key}: this pause has ended at {until:%F %T} UTC" for until in ended),
         *repair_policy_of(tagged, RepairPolicy()).errors,
         *rule_errors(tagged.tags),
+        *local_volumes_errors(tagged.tags),
         *read_renewal_tags(tagged.tags).errors,
         *(f"{key}: {pause.error}" for pause in pauses),
     ]

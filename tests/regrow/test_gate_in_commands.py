@@ -92,3 +92,13 @@ def test_the_objections_stand_before_the_question(functions, verb, victim):
     assert opt_out.endswith("has the annotation regrow.dev/do-not-evict.")
     assert (question.startswith("Go on?"), result.exit_code) == (True, 1)
     assert f"{data}\n{opt_out}" in run(verb, victim, "--dry-run").stdout
+
+
+@pytest.mark.parametrize(("value", "exit_code"), [("keep", 0), ("Disposable", 0), ("yes", 1)])
+def test_an_invalid_tag_about_local_volumes_is_an_alert(functions, value, exit_code):
+    world = a_cluster()
+    world.groups[WORKERS] = replace(world.groups[WORKERS], tags={"regrow:local-volumes": value})
+    serve(functions, world)
+    result = run("status")
+    assert result.exit_code == exit_code
+    assert ("it must be disposable or keep" in words(result.stdout)) == bool(exit_code)

@@ -81,6 +81,7 @@ WORKER_FIELDS = {
     "renew_window": "RenewWindow",
     "max_age": "MaxAge",
     "renew_percent": "RenewPercent",
+    "local_volumes": "LocalVolumes",
     **HOOKS,
 }
 _TAG_OF_PARAMETER = {"RenewWindow": WINDOW_TAG, "MaxAge": MAX_AGE_TAG, "RenewPercent": PERCENT_TAG}

@@ -250,6 +250,7 @@ CHANGED_FIELDS = {
     "workers.worker.renew_window": "Sat 02:00-06:00 UTC",
     "workers.worker.max_age": "30d",
     "workers.worker.renew_percent": 10,
+    "workers.worker.local_volumes": "disposable",
     "workers.worker.kubelet": {"maxPods": 60},
     "workers.worker.files": {"limits": "1"},
     "workers.worker.before_join": "tune.sh",

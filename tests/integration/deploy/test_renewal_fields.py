@@ -8,6 +8,7 @@ import pytest
 
 from functions.clients.autoscaling import AutoScalingClient
 from functions.domain.renewal_tags import EXAMPLES, MAX_AGE_TAG, PERCENT_TAG, WINDOW_TAG
+from functions.domain.volumes import LOCAL_VOLUMES_TAG
 from regrow.basics.errors import DeploymentError
 from regrow.cluster.file.cluster_spec import parse_spec
 from tests.integration.deploy.comparing import compared
@@ -62,6 +63,25 @@ def test_the_tags_follow_the_file_and_a_file_without_them_keeps_those_of_the_ope
         "db": {MAX_AGE_TAG: "7d"},
         "control-plane": {},
     }
+
+
+def test_local_volumes_become_a_tag_and_a_tag_from_an_alert_stays(world: World) -> None:
+    site = world.site
+    autoscaling = site.client("autoscaling")
+
+    def tags_after(**workers: Any) -> list[str | None]:
+        made(site, described(site, "disks", workers=workers))
+        groups = {one.name: one for one in AutoScalingClient(autoscaling).groups("disks")}
+        return [groups[f"regrow-disks-{name}"].tags.get(LOCAL_VOLUMES_TAG) for name in workers]
+
+    with pytest.raises(DeploymentError, match="local_volumes is 'yes'; it must be disposable or"):
+        tags_after(db={"local_volumes": "yes"})
+    assert tags_after(db={"local_volumes": "disposable"}, web={}) == ["disposable", None]
+    own = {"Key": LOCAL_VOLUMES_TAG, "Value": "disposable", "PropagateAtLaunch": False}
+    of_web = {"ResourceId": "regrow-disks-web", "ResourceType": "auto-scaling-group"}
+    autoscaling.create_or_update_tags(Tags=[own | of_web])
+    assert tags_after(db={}, web={"maximum": 9}) == [None, "disposable"]
+    assert tags_after(db={}, web={"local_volumes": "keep"}) == [None, "keep"]
 
 
 def test_the_plan_of_a_new_cluster_shows_how_windows_and_tags_were_read(world: World) -> None:

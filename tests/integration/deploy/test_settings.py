@@ -136,6 +136,19 @@ def test_a_tag_changes_alone_and_is_unset_under_both_names(user: User) -> None:
     assert shown(user)["regrow:condition:Hot"]["group"] == "web"
 
 
+def test_the_commands_for_local_volumes_and_pdbs_work_and_a_later_install_keeps_both(
+    user: User,
+) -> None:
+    assert "REGROW_RENEW_DRAIN_FIRST" not in variables(user)[0]
+    user.runs_as_planned("settings set regrow:local-volumes disposable --group web")
+    user.runs_as_planned("settings set REGROW_RENEW_DRAIN_FIRST yes")
+    assert user.world.group_tags()["regrow:local-volumes"] == "disposable"
+    assert {one["REGROW_RENEW_DRAIN_FIRST"] for one in variables(user)} == {"yes"}
+    for line in (INSTALL, "heal web"):
+        plan = user.computer.plan(line)["plan"]
+        assert ("local-volumes" in plan, "DRAIN_FIRST" in plan) == (False, False)
+
+
 @pytest.mark.parametrize(
     ("words", "exit_code", "reason"),
     [
@@ -157,6 +170,7 @@ def test_a_tag_changes_alone_and_is_unset_under_both_names(user: User) -> None:
         ("set regrow:fast-replace yes --group wbe", 2, "It has: web."),
         ("set regrow:fast-replace true --group web", 1, "yes or no"),
         ("set regrow:move-pods never --group web", 1, "yes or no"),
+        ("set regrow:local-volumes yes --group web", 1, "it must be disposable or keep"),
         ("set regrow:condition:Hot soon --group web", 1, "invalid value"),
         ("set regrow:condition:TYPE replace --group web", 1, "into the name"),
         ("set regrow:pause-until noon --group web", 1, "does not begin with a time"),
