@@ -18,6 +18,10 @@ from regrow.texts.words import Answer
 _READ_EVERY_S = 3.0
 
 
+class RenewalRefusedError(click.ClickException):
+    """All renewals have ended, but some have kept outdated machines with local volumes."""
+
+
 def renewal_request(groups: Sequence[str] = (), *, stop: bool = False) -> dict[str, Any]:
     """Without `groups`, the request is about all groups."""
     return {"do": "renew", "stop": stop, **({"groups": list(groups)} if groups else {})}
@@ -26,7 +30,8 @@ def renewal_request(groups: Sequence[str] = (), *, stop: bool = False) -> dict[s
 def follow_renewals(installation: Installation, started: Answer) -> list[Answer]:
     """Show each change of the renewals in the answer `started`, and return their ends.
 
-    There is no timeout. Raises ClickException as soon as one ends without being finished.
+    There is no timeout. Raises ClickException as soon as one fails or is stopped. If one keeps
+    machines with local volumes, the others go on, and RenewalRefusedError follows at their end.
     """
     began = {one["group"]: one["since"] for one in started["renewals"]}
     for renewals in _readings(installation, list(began)):
@@ -41,10 +46,16 @@ def follow_renewals(installation: Installation, started: Answer) -> list[Answer]
                     f"The request to renew {group} was stopped, or has expired, before Regrow "
                     f"began. {again}"
                 )
-            if not renewal["open"] and renewal["stage"] != "finished":
+            if (
+                not renewal["open"]
+                and renewal["stage"] != "finished"
+                and not renewal.get("refused")
+            ):
                 raise click.ClickException(f"{renewal_text.progress(renewal)}\n{again}")
         if not any(one["open"] or one["cleaning_up"] for one in renewals):
             break
+    if refused := [one for one in renewals if one.get("refused")]:
+        raise RenewalRefusedError("\n\n".join(map(renewal_text.refusal, refused)))
     return renewals
 
 

@@ -43,6 +43,7 @@ def renewals_report(renewals: Sequence[Renewal] | Unknown) -> list[dict[str, Any
     """Return the latest renewal of each group, or None if the table could not be read.
 
     `cleaning_up` means that it has ended, but a drain still runs or Regrow's taints are left.
+    `refused` means that it has stopped at machines with local volumes. `details` has the remedy.
     """
     if isinstance(renewals, Unknown):
         return None
@@ -52,6 +53,8 @@ def renewals_report(renewals: Sequence[Renewal] | Unknown) -> list[dict[str, Any
             "stage": renewal.stage.value,
             "open": renewal.is_open,
             "reason": renewal.reason,
+            "refused": renewal.is_refused,
+            "details": renewal.details or None,
             "by_command": renewal.by_command,
             "since": renewal.since.isoformat(),
             "changed_at": renewal.changed_at.isoformat(),

@@ -60,7 +60,15 @@ def progress(renewal: Answer) -> str:
     total = renewal["total"]
     done = f", {max(0, total - renewal['remaining'])} of {total} replaced" if total else ""
     stage = _STAGES.get(renewal["stage"], renewal["stage"])
+    if renewal.get("refused"):
+        stage = "keeps machines with local volumes"
     return f"The renewal of {renewal['group']} {stage}{done}: {renewal['reason']}"
+
+
+def refusal(renewal: Answer) -> str:
+    """Return which machines a renewal has kept, and what lets it go on."""
+    renew = follow_up("regrow", "renew", renewal["group"])
+    return f"{progress(renewal)}.\n{renewal['details']}\nAfter that, run: {renew}"
 
 
 def in_status(overview: Answer, *, installed: bool) -> Iterator[RenderableType]:
@@ -75,8 +83,8 @@ def in_status(overview: Answer, *, installed: bool) -> Iterator[RenderableType]:
         if unknown := list(filter(is_unknown, machines)):
             reason = unknown[0]["outdated_reason"]
             lines.append(f"Not known for {counted(len(unknown), 'machine')}: {reason}")
-        # The alert about a failure says the rest.
-        if not (renewal and renewal["stage"] == "failed"):
+        # The alert about a failure or a refusal says the rest.
+        if not (renewal and (renewal["stage"] == "failed" or renewal.get("refused"))):
             if renewal and _is_news(renewal, has_outdated=bool(outdated)):
                 lines.append(progress(renewal))
             if outdated and all(machine["protected"] for machine in outdated):

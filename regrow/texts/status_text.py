@@ -54,7 +54,7 @@ _SWEEP_OVERDUE = timedelta(minutes=5)
 """If the last sweep is older than this, the cluster counts as in trouble."""
 _BLOCKED_FOR = timedelta(minutes=1)
 """A shorter drain that waits for a disruption budget is no trouble. That is the budget's job."""
-_LIE_AHEAD = ("certificates-expire", "authorities-expire", "upkeep-failed")
+_NO_WAIT_ENDS = ("certificates-expire", "authorities-expire", "upkeep-failed", "renewal-refused")
 _EVICTION_REFUSED = "may not be evicted yet"
 
 
@@ -81,8 +81,9 @@ def is_settled(overview: Answer) -> bool:
 
     `regrow status --wait` ends when this is true. A cluster that could not be read is not settled.
     A coming expiry does not count, because no wait ends it, and an upgrade renews certificates.
+    Nor do outdated machines with local volumes, which must not keep control planes from an upgrade.
     """
-    alerts = [one for one in overview.get("alerts", ()) if one["alert"] not in _LIE_AHEAD]
+    alerts = [one for one in overview.get("alerts", ()) if one["alert"] not in _NO_WAIT_ENDS]
     is_healthy = exit_code({**overview, "alerts": alerts}) == 0
     return is_healthy and not _machines_to_show(overview)
 

@@ -17,7 +17,7 @@ from regrow.basics.version import is_older, own_version
 from regrow.cluster.images.versions import Version
 from regrow.following import read_patiently
 from regrow.installation import Installation
-from regrow.renewing import follow_renewals, renewal_request
+from regrow.renewing import RenewalRefusedError, follow_renewals, renewal_request
 from regrow.texts import renewal_text, status_text
 from regrow.texts.words import Answer
 from regrow.upgrade.control_planes import ControlPlanes
@@ -87,9 +87,14 @@ class Upgrade:
         self._resume()
         self.say("replacing the outdated machines; Regrow goes on without this command")
         started = self.installation.act(renewal_request())
-        follow_renewals(self.installation, started)
-        if skipped := renewal_text.skipped(started):
-            raise DeploymentError("\n".join(skipped))
+        unfinished = renewal_text.skipped(started)
+        try:
+            follow_renewals(self.installation, started)
+        except RenewalRefusedError as error:
+            state = f"the control planes run {target}, but some machines keep their old image."
+            unfinished = [state, error.message, *unfinished]
+        if unfinished:
+            raise DeploymentError("\n".join(unfinished))
         kubelets = self.control_planes.kubelets()
         return {"cluster": self.installation.cluster, "kubernetes": str(target), "nodes": kubelets}
 

@@ -214,6 +214,38 @@ def test_waiting_fails_with_the_reason_of_an_unfinished_end(
     assert f"{stage.value}, 1 of 2 replaced: {BUDGET}\nTo go on: regrow renew " in result.stderr
 
 
+def test_waiting_follows_other_groups_and_then_names_the_remedy_for_local_volumes(
+    functions: Server, world: World
+) -> None:
+    outdate(world, CONTROL_PLANES)
+    refused = replace(RUNNING, group=CONTROL_PLANES).refused("i-1 has data", NOW, "Move the data.")
+    records = iter([RUNNING, RUNNING, FINISHED])
+
+    def store_next(request: dict[str, Any]) -> None:
+        if request["do"] == "report":
+            world.renewals |= {CONTROL_PLANES: refused, WORKERS: next(records)}
+
+    serve(functions, world, before=store_next)
+    result = run("renew", "--yes", "--wait")
+    assert (result.exit_code, result.stdout) == (1, "")
+    progress, error = result.stderr.split("Error: ")
+    assert f"{WORKERS} is finished" in progress
+    assert error.splitlines() == [
+        f"The renewal of {CONTROL_PLANES} keeps machines with local volumes, 1 of 2 replaced: "
+        "i-1 has data.",
+        "Move the data.",
+        f"After that, run: regrow renew {CONTROL_PLANES} --region us-east-1",
+    ]
+
+
+def test_status_shows_the_remedy_of_a_refused_renewal_once_and_does_not_wait(world: World) -> None:
+    world.renewals[WORKERS] = RUNNING.refused("i-1 has data", NOW, "Move the data.")
+    result = run("status", "--wait")
+    assert result.exit_code == 1
+    assert [result.stdout.count(text) for text in ("i-1 has data", "Move the data.")] == [1, 1]
+    assert "To go on" not in result.stdout
+
+
 def test_an_earlier_success_does_not_count_for_a_request_that_expired(
     functions: Server, world: World
 ) -> None:

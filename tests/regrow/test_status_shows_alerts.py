@@ -10,7 +10,7 @@ from functions.admin.commands import handle
 from functions.domain.outdated import Launch, Launches
 from functions.domain.repair_policy import REPAIR_SILENT_TAG
 from functions.domain.requests import ALL_CONTROL_PLANES, ReconcileRequest
-from functions.domain.resources import PAUSE_ANNOTATION, Condition, TemplateVersion
+from functions.domain.resources import PAUSE_ANNOTATION, Condition, Pod, TemplateVersion
 from functions.errors import ConfigurationError
 from functions.renewal.requests import request_renewal
 from regrow.texts import machine_text, status_text
@@ -21,7 +21,10 @@ from tests.model.builders import NOW, ONE, SETTINGS, TWO, WORKERS, machine, paus
 from tests.model.etcds import etcd_member
 from tests.model.fakes import desk_of, outside_of
 from tests.model.fakes.alerts import ALERT_NAMES
+from tests.model.world import NO_NODE
 from tests.model.worlds import a_cluster, kill, launch, let_go, listed_as, schedule
+from tests.regrow.local_volumes import local_volume
+from tests.regrow.test_renew import outdate
 
 MINUTE = timedelta(minutes=1)
 FIRST, SECOND, THIRD = (machine(number) for number in (0xC1, 0xC2, 0xC3))
@@ -37,6 +40,7 @@ PAST_EVENTS = {
     "launch-failed",
     "launches-shifted",
     "not-replaced",
+    "pod-pinned",
     # These last, but must not change the exit code of the status. test_rehearsals.py reads it.
     "image-old",
     "part-missing",
@@ -237,6 +241,21 @@ def renewal_of_a_wrong_image(world):
     return lambda: world.launches.update({WORKERS: rolled_back})
 
 
+def renewal_of_local_volumes(world):
+    outdate(world, WORKERS)
+    members = world.groups[WORKERS].members
+    world.volumes += [local_volume(world.nodes[one.id].name, f"db/{one.id}") for one in members]
+    request_renewal([WORKERS], outside_of(world), now=world.now)
+    return lambda: world.launches.pop(WORKERS)
+
+
+def volume_of_a_lost_node(world):
+    pod = Pod("db", "db-0", "", False, claims=("db/data-0",), created_at=world.now)
+    world.pods[pod] = NO_NODE
+    world.volumes.append(local_volume("gone"))
+    return lambda: world.pods.pop(pod)
+
+
 OTHER_MACHINE = f"aws:///us-east-1a/{machine(0x700)}"
 SCENARIOS = {
     "action-postponed": Scenario(
@@ -278,6 +297,7 @@ SCENARIOS = {
     "node-leases-unreadable": Scenario(denied("lease_renewals"), ONE),
     "register-failed": Scenario(denied("register", cancelled_drain), ONE),
     "renewal-failed": Scenario(renewal_of_a_wrong_image, ONE),
+    "renewal-refused": Scenario(renewal_of_local_volumes, ONE),
     "repair-exhausted": Scenario(
         after(without_repair, silent_kubelets(ONE)), ONE, "Regrow does not repair it"
     ),
@@ -292,6 +312,7 @@ SCENARIOS = {
     "stuck": Scenario(retained, ONE),
     "sweep-stopped": Scenario(denied("cases"), ONE, "cases is denied", exit_code=3),
     "tags-lost": Scenario(entry("groups", WORKERS, lambda group: replace(group, cluster="")), ONE),
+    "volume-stranded": Scenario(volume_of_a_lost_node, ONE),
     "volume-unreachable": Scenario(entry("without_volumes", ONE, lambda _: NOW), ONE),
     "volumes-attached": Scenario(volume_stays, ONE),
 }
@@ -332,7 +353,8 @@ def test_status_and_explain_show_an_alert_while_its_cause_lasts(name, capsys):
         overview = explained(world)
         assert name in names(overview)
         assert status_text.exit_code(overview) == scenario.exit_code
-        assert not status_text.is_settled(overview)
+        # Only the operator can end a refusal, so `status --wait` does not wait for that.
+        assert status_text.is_settled(overview) == (name == "renewal-refused")
     words = scenario.words or subjects_sent(world, name)[0]
     assert words in printed(capsys, status_text.status(overview, region="here", installed=True))
     report = explained(world, machine=scenario.machine)

@@ -10,6 +10,7 @@ from typing import Any, cast
 import pytest
 
 from functions.domain.pause_settings import UPGRADE_PAUSE_REASON
+from functions.domain.renewal import Renewal, Stage
 from regrow.aws.shell import ScriptError
 from regrow.basics.errors import DeploymentError
 from regrow.cluster.images.versions import Version
@@ -19,9 +20,10 @@ from regrow.upgrade.launch_templates import LaunchTemplates
 from regrow.upgrade.upgrading import Upgrade
 from regrow.upgrade.versions import ControlPlane, refusal
 from tests.integration.functions.answering import Server
-from tests.model.builders import CLUSTER, ONE, WORKERS, pause
+from tests.model.builders import CLUSTER, NOW, ONE, WORKERS, pause
 from tests.model.worlds import a_cluster, kill
 from tests.regrow.installed import serve
+from tests.regrow.test_renew import outdate
 
 
 def version(text: str) -> Version:
@@ -281,3 +283,13 @@ def test_another_computer_finishes_an_upgrade_that_was_interrupted_at_any_step(f
         assert "snapshot" in model.done[last:], step
         assert model.world.pauses == {}, step
     assert step > 2 * len(WHOLE)
+
+
+def test_machines_with_local_volumes_do_not_stop_an_upgrade_but_it_claims_no_success(model):
+    outdate(model.world, WORKERS)
+    running = Renewal(WORKERS, Stage.RUNNING, "", NOW, NOW, answered=NOW)
+    refused = running.refused("i-1 has data", NOW, "Move the data.")
+    model.world.renewals[WORKERS] = refused
+    with pytest.raises(DeploymentError, match=r"(?s)planes run 1.37.3, but.*Move the data"):
+        model.run()
+    assert model.done == WHOLE
