@@ -54,7 +54,7 @@ def renewals_report(renewals: Sequence[Renewal] | Unknown) -> list[dict[str, Any
             "open": renewal.is_open,
             "reason": renewal.reason,
             "refused": renewal.is_refused,
-            "details": renewal.details or None,
+            "details": renewal.details.splitlines(),
             "by_command": renewal.by_command,
             "since": renewal.since.isoformat(),
             "changed_at": renewal.changed_at.isoformat(),

@@ -110,7 +110,7 @@ def replace_machine(
 
 def _risk(
     machine: InstanceId, group: Group, admin: AdminPorts, settings: Settings, now: datetime
-) -> dict[str, str]:
+) -> dict[str, Any]:
     """Return what the gate says about the termination. The operator decides about it."""
     try:
         cluster = read_cluster(admin.ports, settings.cluster, now=now)
@@ -123,7 +123,7 @@ def _risk(
     notes = [f"Note that {one.reason}.{_CONSEQUENCES.get(one.question, '')}" for one in denials]
     if isinstance(gate.workloads, Unknown):
         notes.append(f"Regrow cannot tell where its pods would go: {gate.workloads.reason}.")
-    return {"risk": "\n".join(notes)} if notes else {}
+    return {"risk": " ".join(notes), "risks": notes} if notes else {}
 
 
 def needed_by_etcd(

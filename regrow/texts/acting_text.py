@@ -29,7 +29,8 @@ def terminated(answer: Answer) -> str:
 
 
 def with_risk(text: str, answer: Answer) -> str:
-    return f"{text}\n{answer['risk']}" if "risk" in answer else text
+    """Add a line for each objection of the gate. Older functions report them as one text."""
+    return "\n".join([text, *answer.get("risks", [answer["risk"]])]) if "risk" in answer else text
 
 
 def paused(answer: Answer, cluster: str) -> str:

@@ -68,7 +68,7 @@ def progress(renewal: Answer) -> str:
 def refusal(renewal: Answer) -> str:
     """Return which machines a renewal has kept, and what lets it go on."""
     renew = follow_up("regrow", "renew", renewal["group"])
-    return f"{progress(renewal)}.\n{renewal['details']}\nAfter that, run: {renew}"
+    return "\n".join([f"{progress(renewal)}.", *renewal["details"], f"After that, run: {renew}"])
 
 
 def in_status(overview: Answer, *, installed: bool) -> Iterator[RenderableType]:

@@ -6,9 +6,8 @@ from dataclasses import replace
 import pytest
 
 from functions.admin.commands import handle, handle_reading
-from functions.domain.repair_policy import REPAIR_SILENT_TAG
-from functions.domain.resources import Condition
 from functions.errors import RetryableError
+from tests.faults.unhealthy_workers import GPU, Faulty
 from tests.model.builders import NOW, ONE, SETTINGS, WORKERS, machine
 from tests.model.fakes import desk_of
 from tests.model.worlds import a_cluster
@@ -56,11 +55,7 @@ def test_a_failed_call_is_no_missing_permission(functions):
 
 
 def test_an_observer_who_may_not_list_pdbs_shows_no_refusal_for_that():
-    world = a_cluster(3, volumes=False)
-    tags = {"regrow:condition:Hot": "after=0 replace", REPAIR_SILENT_TAG: "replace"}
-    world.groups[WORKERS] = replace(world.groups[WORKERS], tags=tags)
-    hot = (*world.nodes[ONE].conditions, Condition("Hot", "True", since=NOW))
-    world.nodes[ONE] = replace(world.nodes[ONE], conditions=hot)
+    world = Faulty({f"regrow:condition:{GPU}": "after=0 replace"}).world
     world.before = failing("exhausted_budgets")
 
     def answer(function, verb, **more):
@@ -89,7 +84,7 @@ def test_the_objections_stand_before_the_question(functions, verb, victim):
     plan, data, opt_out, question, *_ = result.stderr.splitlines()
     assert plan.startswith(f"This terminates {victim}")
     assert data.endswith("the claim db/data-0. That data is lost with it.")
-    assert opt_out.endswith("has the annotation regrow.dev/do-not-evict.")
+    assert opt_out.endswith("has the annotation regrow.dev/do-not-evict=true.")
     assert (question.startswith("Go on?"), result.exit_code) == (True, 1)
     assert f"{data}\n{opt_out}" in run(verb, victim, "--dry-run").stdout
 

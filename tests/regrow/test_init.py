@@ -33,7 +33,7 @@ def test_the_file_describes_a_cluster_with_a_network_that_restores_itself() -> N
 def test_the_file_has_a_worker_for_each_zone_and_lets_renewals_drain_first() -> None:
     init("mine")
     spec = read_spec(Path("mine.toml"))
-    assert spec.workers["worker"]["Count"] == "3"
+    assert spec.workers["worker"]["DesiredCount"] == "3"
     assert spec.settings["REGROW_RENEW_DRAIN_FIRST"] == "yes"
 
 

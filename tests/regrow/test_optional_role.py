@@ -27,7 +27,7 @@ def cluster(api, tmp_path):
 
 
 def warnings_of(changes):
-    said = []
+    said: list[str] = []
     Plan(changes).carry_out(said.append)
     return [line for line in said if line.startswith("Warning")]
 

@@ -218,7 +218,9 @@ def test_waiting_follows_other_groups_and_then_names_the_remedy_for_local_volume
     functions: Server, world: World
 ) -> None:
     outdate(world, CONTROL_PLANES)
-    refused = replace(RUNNING, group=CONTROL_PLANES).refused("i-1 has data", NOW, "Move the data.")
+    refused = replace(RUNNING, group=CONTROL_PLANES).refused(
+        "i-1 has data", NOW, "Also i-2.\nMove."
+    )
     records = iter([RUNNING, RUNNING, FINISHED])
 
     def store_next(request: dict[str, Any]) -> None:
@@ -233,7 +235,8 @@ def test_waiting_follows_other_groups_and_then_names_the_remedy_for_local_volume
     assert error.splitlines() == [
         f"The renewal of {CONTROL_PLANES} keeps machines with local volumes, 1 of 2 replaced: "
         "i-1 has data.",
-        "Move the data.",
+        "Also i-2.",
+        "Move.",
         f"After that, run: regrow renew {CONTROL_PLANES} --region us-east-1",
     ]
 

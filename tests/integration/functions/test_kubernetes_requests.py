@@ -30,6 +30,7 @@ from functions.domain.resources import (
     Pod,
     Taint,
 )
+from functions.errors import RetryableError
 from tests.integration.functions.answering import Request, Server, answer_json, answering
 from tests.integration.functions.kubernetes_objects import node_json
 from tests.model.builders import NOW, ONE, OUT_OF_SERVICE, TWO, fenced, node, pod
