@@ -16,6 +16,7 @@ from functions.domain.facts import Facts, ManagedGroups, StoredState, Unknown
 from functions.domain.gate import Denial, Disruption, Purpose, Question
 from functions.domain.interruptions import early_drain_blocker
 from functions.domain.policy import Mode, Policy
+from functions.domain.printable import command_line
 from functions.domain.repair_policy import (
     RepairAction,
     RepairPolicy,
@@ -66,17 +67,24 @@ class Refusal:
 
     @classmethod
     def of_gate(cls, denial: Denial, asked: Disruption, facts: Facts) -> Refusal:
-        """The pods of a flapping machine need a moment to be Ready, and until then close a PDB."""
+        """Return the refusal for a denial of the gate.
+
+        A closed PDB counts as transient, because the pods of a flapping machine may be starting.
+        """
         flapping = facts.repair_record.flapping if facts.repair_record else None
         problems = {
             Purpose.FLAPPING: str(flapping),
             Purpose.BROKEN_CONTROL_PLANE: "its etcd member does not answer",
             Purpose.WITHDRAWAL: "its renewal has ended, so its group does not need it",
         }
+        continues_when = denial.continues_when
+        if denial.question in (Question.ONLY_WORKER, Question.LAUNCH, Question.BUDGETS):
+            command = command_line("regrow", "replace", asked.machine)
+            continues_when += f". To replace it anyway, run: {command}"
         return cls(
             denial.reason,
             None,
-            denial.continues_when,
+            continues_when,
             is_transient=denial.question in (Question.READ, Question.BUDGETS),
             denial=denial,
             problem=problems.get(asked.purpose, ""),

@@ -71,7 +71,8 @@ def after_refusal(
     if not denials:
         return Move(renewal.at_stage(Stage.WAITING, "no outdated machine is left", now))
     if denial := passing(denials):
-        waiting = renewal.waiting_for(denial.reason, now)
+        reason = f"{denial.reason}. Regrow continues when {denial.continues_when}"
+        waiting = renewal.waiting_for(reason, now)
         return Move(waiting, pace(waiting, now) or timedelta(minutes=1))
     by_question = {denial.question: denial for denial in reversed(list(denials))}
     if denial := by_question.get(Question.PLACEMENT):

@@ -72,7 +72,7 @@ def ready(status: str, since_s: float, renewed_s: float | None, **changes: Any) 
         (ready("Unknown", 40, None), 40),
         (ready("False", 39, 5), None),
         (ready("False", 40, 5), 40),
-        (ready("False", 300, 90), 210),
+        (ready("False", 150, 90), 60),
         (facts(node=node(), lease_renewed_at=ago(3600)), None),
         (ready("True", 3600, 3600), None),
         (ready("Unknown", 3600, 39), None),
@@ -196,9 +196,9 @@ def test_a_reported_condition_counts_only_if_its_group_wants_it_and_it_is_repeat
 
 
 @pytest.mark.parametrize("behind_s", [-2700, -180, 0, 180, 2700])
-@pytest.mark.parametrize(("said_s", "since_s"), [(899, 1000), (900, None)])
+@pytest.mark.parametrize(("said_s", "since_s"), [(899, 90), (900, None)])
 def test_the_age_of_a_condition_is_measured_against_the_lease(behind_s, said_s, since_s):
-    seen = signed(1000 + behind_s, said_s + behind_s, lease_renewed_at=ago(behind_s))
+    seen = signed(90 + behind_s, said_s + behind_s, lease_renewed_at=ago(behind_s))
     found = find_problem(seen)
     assert (found and found.since) == (since_s and ago(since_s))
 
