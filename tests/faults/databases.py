@@ -76,7 +76,7 @@ class StatefulSets:
             name
             for name, node in world.nodes.items()
             if node.ready and not (node.unschedulable or node.control_plane)
-            if world.member(name) and world.member(name).in_service
+            if (member := world.member(world.kubelet_of(name))) and member.in_service
             if all(selector.admits(name, node.labels) for selector in selectors)
         ]
         if fitting:

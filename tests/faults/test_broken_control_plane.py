@@ -84,7 +84,7 @@ def test_the_machine_is_replaced_at_the_announced_time_after_a_snapshot(size: in
 
 
 @pytest.mark.parametrize("obstacle", ["image", "capacity"])
-def test_the_machine_stays_while_no_successor_could_launch(obstacle) -> None:
+def test_the_machine_stays_while_no_successor_could_launch(obstacle: str) -> None:
     world = with_dead_member()
     world.launches[CONTROL_PLANES] = Launches((Launch(NEW, IMAGE),))
     world.image_tags = {IMAGE: Absent()} if obstacle == "image" else {}

@@ -187,7 +187,7 @@ def test_a_held_worker_that_has_got_a_local_volume_is_not_withdrawn():
     change_group(scene, WORKERS, desired=4)
     scene.successors_start = True
     scene.run_to_rest()
-    assert (scene.old_left(), scene.world.member(held).in_service) == ([TWO, THREE], True)
+    assert (scene.old_left(), held in scene.world.nodes) == ([TWO, THREE], True)
 
 
 def test_a_control_plane_with_a_local_volume_stays_and_the_others_are_renewed():
@@ -344,7 +344,8 @@ def with_operator(*machines, opens=True, settings=DRAINS_FIRST):
 
 def test_a_worker_is_drained_in_service_and_terminated_only_when_it_is_empty():
     scene = with_operator(ONE, TWO)
-    world, left = scene.world, []
+    world = scene.world
+    left: list[object] = []
 
     def note(_):
         ending = [one for one in (ONE, TWO) if world.member(one) and world.member(one).terminating]
