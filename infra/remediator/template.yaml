@@ -334,8 +334,8 @@ Resources:
      PolicyDocument:
       Version: "2012-10-17"
       Statement:
-      # These calls show whether a hook holds a machine, and whether a renewal can launch one.
-      - {Effect: Allow, Action: [autoscaling:DescribeAutoScalingInstances, autoscaling:DescribeScalingActivities], Resource: "*"}
+      # This call shows whether a hook holds a machine.
+      - {Effect: Allow, Action: "autoscaling:DescribeAutoScalingInstances", Resource: "*"}
       # A pass for all control planes has no single event, so it asks EC2 for Spot interruptions.
       - {Effect: Allow, Action: "ec2:DescribeSpotInstanceRequests", Resource: "*"}
       - Effect: Allow
@@ -992,6 +992,7 @@ Resources:
       - elasticloadbalancing:DescribeTargetGroups
       - elasticloadbalancing:DescribeLoadBalancers
       - autoscaling:DescribeInstanceRefreshes
+      - autoscaling:DescribeScalingActivities
       - ec2:DescribeLaunchTemplateVersions
       Resource: "*"
     # EC2 resolves an image's parameter with the caller's rights. These are AWS's public ones.

@@ -32,7 +32,7 @@ _REASONS: Mapping[str, Mapping[str, str]] = {
         "autoscaling:StartInstanceRefresh": "let Auto Scaling replace outdated workers",
         "autoscaling:CancelInstanceRefresh": "stop or interrupt a renewal",
         "autoscaling:SetInstanceProtection": "keep current workers out of a refresh",
-        "autoscaling:DescribeScalingActivities": "find a failed launch of a renewal",
+        "autoscaling:DescribeScalingActivities": "find a failed launch, for a renewal or the gate",
         "ec2:DescribeLaunchTemplateVersions": "find out which machines are outdated",
         "ec2:DescribeImages": "check that the image of a renewal may join",
         "autoscaling:TerminateInstanceInAutoScalingGroup": "replace an unhealthy machine",

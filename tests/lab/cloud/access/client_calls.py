@@ -457,7 +457,7 @@ CALLS: dict[str, tuple[set[str], Call]] = {
     "start and cancel a refresh": ({"remediate"}, Edges.a_refresh),
     "end a protection from scale-in": ({"remediate"}, Edges.no_protection),
     "find a failed launch": (
-        {"remediate"},
+        {"remediate", "drill", "read"},
         lambda edges: edges.autoscaling.launch_error(WORKERS, since=NOW),
     ),
     "store a renewal": ({"remediate"}, Edges.a_renewal),
