@@ -15,7 +15,7 @@ from functions.domain.facts import Unknown
 from functions.domain.outdated import Launch, Launches
 from functions.domain.renewal import Attempt, Renewal, Stage
 from functions.domain.renewal_tags import MAX_AGE_TAG, PERCENT_TAG, WINDOW_TAG
-from functions.domain.resources import MODE_TAG, TemplateVersion
+from functions.domain.resources import MODE_TAG
 from functions.errors import PermanentError, RefusedError
 from regrow import renewing
 from tests.integration.functions.answering import Server
@@ -24,8 +24,8 @@ from tests.model.fakes import desk_of
 from tests.model.world import World
 from tests.model.worlds import CONTROL_PLANES, a_cluster
 from tests.regrow.installed import failure, invoked, run, serve
+from tests.regrow.outdating import V2, outdate
 
-V1, V2 = (TemplateVersion("lt-1", "machines", number) for number in "12")
 OLD_VERSION = "it has launch template version 1, and its group launches version 2"
 BUDGET = "the disruption budget shop/web allows no disruption"
 RUNNING = Renewal(WORKERS, Stage.RUNNING, BUDGET, NOW, NOW, total=2, remaining=1, answered=NOW)
@@ -40,12 +40,6 @@ def world(functions: Server, monkeypatch: pytest.MonkeyPatch) -> World:
     outdate(world, WORKERS)
     serve(functions, world)
     return world
-
-
-def outdate(world: World, name: str) -> None:
-    members = tuple(replace(one, template=V1) for one in world.groups[name].members)
-    world.groups[name] = replace(world.groups[name], members=members)
-    world.launches[name] = Launches((Launch(V2, world.instances[ONE].image),))
 
 
 def tag(world: World, name: str, tags: dict[str, str]) -> None:

@@ -24,7 +24,7 @@ from tests.model.fakes.alerts import ALERT_NAMES
 from tests.model.world import NO_NODE
 from tests.model.worlds import a_cluster, kill, launch, let_go, listed_as, schedule
 from tests.regrow.local_volumes import local_volume
-from tests.regrow.test_renew import outdate
+from tests.regrow.outdating import outdate
 
 MINUTE = timedelta(minutes=1)
 FIRST, SECOND, THIRD = (machine(number) for number in (0xC1, 0xC2, 0xC3))

@@ -23,7 +23,7 @@ from tests.integration.functions.answering import Server
 from tests.model.builders import CLUSTER, NOW, ONE, WORKERS, pause
 from tests.model.worlds import a_cluster, kill
 from tests.regrow.installed import serve
-from tests.regrow.test_renew import outdate
+from tests.regrow.outdating import outdate
 
 
 def version(text: str) -> Version:
