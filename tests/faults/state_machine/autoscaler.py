@@ -31,7 +31,7 @@ class Autoscaler:
         if world.now < self._next_scan or not world.disks.api_answers:
             return
         self._next_scan = world.now + _SCAN_INTERVAL
-        groups = self.cluster.worker_groups()
+        groups = [one for one in self.cluster.worker_groups() if one.name != self.cluster.pool]
         pending = sum(pod.is_replica for pod in self.cluster.workloads.pending())
         growing = [group for group in groups if group.desired < group.max_size]
         if growing and pending > ROOM * sum(map(self._upcoming, groups)):

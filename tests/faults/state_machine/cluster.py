@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterable
 from dataclasses import replace
-from datetime import timedelta
+from datetime import datetime, timedelta
 from random import Random
-from typing import TypeVar
+from typing import Any, TypeVar
 
 from functions.domain.lifecycle_hooks import LAUNCH_HOOK, TERMINATE_HOOK, LifecycleHook
 from functions.domain.outdated import Launch, Launches
@@ -20,6 +20,7 @@ from functions.domain.resources import (
     InstanceState,
     Transition,
 )
+from functions.domain.volumes import DISPOSABLE, LOCAL_VOLUMES_TAG
 from regrow.existing.group_tags import tags_to_heal
 from tests.faults.protected import Script, installed, protect
 from tests.faults.renewals import IMAGE, OLD
@@ -28,9 +29,11 @@ from tests.faults.simulations import OTHERS, ZONES, readiness
 from tests.faults.state_machine.auto_scaling import AutoScaling
 from tests.faults.state_machine.autoscaler import Autoscaler
 from tests.faults.state_machine.data_rules import DataRules
+from tests.faults.state_machine.disruption_rules import DisruptionRules
 from tests.faults.state_machine.expiry import Expiry
 from tests.faults.state_machine.hosts import Hosts
 from tests.faults.state_machine.measure_rules import API_LOAD_BALANCER, MeasureRules
+from tests.faults.state_machine.pools import label_nodes
 from tests.faults.state_machine.rules import ENDS_WITHIN, Rules
 from tests.faults.state_machine.skipping import SkippingDrive
 from tests.faults.state_machine.worker_rules import WorkerRules
@@ -78,6 +81,7 @@ class Cluster:
         self.lost_answers: list[Fault] = []
         self.joins = "work"
         self.behind_firewall: set[InstanceId] = set()
+        self.blocked_zone: str | None = None
         self.stale: set[InstanceId] = set()
         self.lost_tags: dict[InstanceId, dict[str, str]] = {}
         self.suspended: set[tuple[str, str]] = set()
@@ -92,6 +96,7 @@ class Cluster:
         self._limit_groups()
         self._add_surroundings()
         limits = {"REGROW_MAX_IN_FLIGHT": "2"} if self.flip("limited") else {}
+        limits |= {"REGROW_RENEW_DRAIN_FIRST": "yes"} if self.flip("drains first") else {}
         self.script = None
         if not spares_quorum and self.flip("protected"):
             self.script = Script(self.flip("script waits"), self.flip("reuses addresses"))
@@ -100,7 +105,7 @@ class Cluster:
             settings = installed("heal", "heal", **limits, **_UPKEEP)
         else:
             self.tag(CONTROL_PLANES, {API_LOAD_BALANCER_TAG: API_LOAD_BALANCER})
-            limits |= OF_INIT if self.flip("frequent snapshots") else {}
+            limits |= OF_INIT if self.flip("settings of init") else {}
             settings = settings_with(
                 self.pick(["ask", "survivor", "snapshot"], "restore"), **limits
             )
@@ -112,6 +117,7 @@ class Cluster:
         world.before, world.after = self._before, self._after
         self.rules, self.data_rules = Rules(self), DataRules(self)
         self.measure_rules, self.worker_rules = MeasureRules(self), WorkerRules(self)
+        self.disruption_rules = DisruptionRules(self)
         self.auto_scaling = AutoScaling(
             world,
             self.script,
@@ -127,7 +133,7 @@ class Cluster:
             weather=self.settle,
             settles=self.settle,
             holds=lambda: self.auto_scaling.holds.values(),
-            wakes=lambda: (*self.hosts.booting.values(), *world.mends_at.values()),
+            wakes=self._wakes,
         )
         self.set_mode(self.pick(["heal"] * 5 + ["save"], "mode") if self.script else "heal")
         self.tell("a cluster")
@@ -170,17 +176,39 @@ class Cluster:
 
     def _add_surroundings(self) -> None:
         world = self.world
-        workers = [one.id for group in self.worker_groups() for one in group.members]
-        stateful = sorted(workers)[: self.pick([0, 1, 3, 3], "volumes")]
-        volumes = {f"db-{n}": world.instances[one].zone for n, one in enumerate(stateful)}
-        self.workloads = Workloads(world, self.pick_load(), volumes, self.flip("a budget"))
-        self.workloads.settle()
+        self._add_workloads()
         self.hosts = Hosts(world, self.pick([0, 0, 2, 4], "minutes to boot") * MINUTE)
         self.autoscaler = Autoscaler(self) if self.flip("an autoscaler") else None
         self._expiry = Expiry(world)
         if self.flip("fast replace"):
             for name in world.groups:
                 self.tag(name, {FAST_REPLACE_TAG: "yes"})
+
+    def _add_workloads(self) -> None:
+        world = self.world
+        self.pool = OTHERS if OTHERS in world.groups and self.flip("a pool") else None
+        groups = [world.groups[self.pool]] if self.pool else self.worker_groups()
+        workers = sorted(one.id for group in groups for one in group.members)
+        stateful = workers[: self.pick([0, 1, 3, 3], "volumes")]
+        kinds = ["zonal", "zonal", "local", "disposable"]
+        self.storage = self.pick(kinds if len(stateful) > 1 else kinds[:-1], "storage")
+        for group in groups if self.storage == "disposable" else ():
+            self.tag(group.name, {LOCAL_VOLUMES_TAG: DISPOSABLE})
+        world.may_read_volumes = self.pick([True] * 5 + [False], "may read volumes")
+        volumes = {
+            f"db-{number}": world.instances[one].zone if self.storage == "zonal" else None
+            for number, one in enumerate(stateful)
+        }
+        self.workloads = Workloads(
+            world,
+            self.pick_load(),
+            volumes,
+            self.flip("a budget"),
+            in_pool=bool(self.pool),
+            guards_primary=self.pick([False, False, True], "a PDB opens at the cordon"),
+        )
+        label_nodes(world, self.pool)
+        self.workloads.settle()
 
     # --- Chance, and its story
 
@@ -267,14 +295,14 @@ class Cluster:
         """The exceptions to the end of standby. Each needs an alert, because a person must help.
 
         A worker leaves standby only below the group's maximum, so another one must end first. None
-        can if min = max. None may that is protected, or that a volume needs in its zone. And an
+        can if min = max. None may that is protected, or that its pods need. And an
         autoscaler may take the room first.
         """
         if group.desired < group.max_size or not self.rules.was_alerted("^zone-return-stalled"):
             return False
         is_hopeless = group.min_size == group.max_size or self.autoscaler is not None
         return is_hopeless or all(
-            one.scale_in_protected or self.worker_rules.is_last_for_a_volume(one.id)
+            one.scale_in_protected or self.worker_rules.is_needed(one.id)
             for one in group.members
             if one.in_service
         )
@@ -294,6 +322,10 @@ class Cluster:
             stage = Protection.SAVE if mode == "save" else Protection.HEAL
             policy = replace(settings.policy, protection=stage)
             self.drive.settings = replace(settings, policy=policy)
+
+    def set_policy(self, **changes: Any) -> None:
+        settings = self.drive.settings
+        self.drive.settings = replace(settings, policy=replace(settings.policy, **changes))
 
     def set_state(self, one: InstanceId, state: InstanceState) -> None:
         world = self.world
@@ -336,21 +368,30 @@ class Cluster:
         self.run(duration, skips=False)
         self.drive.checks_leases = False
 
+    def _wakes(self) -> list[datetime]:
+        # Regrow sees flapping only if no sweep is skipped.
+        at_once = [self.world.now + timedelta(microseconds=1)] if self.hosts.flaps else []
+        changes = [*self.hosts.booting.values(), *self.world.mends_at.values()]
+        return [*changes, *self.disruption_rules.last_moments(), *at_once]
+
     def _before(self, call: Call) -> None:
+        self.disruption_rules.before_call(call)
         self.data_rules.before_call()
         for fault in tuple(self.failing_calls):
             fault(call)
 
     def _after(self, call: Call) -> None:
         self.data_rules.after_call()
+        self.disruption_rules.after_call()
         self.worker_rules.after_call()
-        if call.method == "evict_pod":
+        if call.method in ("evict_pod", "cordon", "remove_marks"):
             self.workloads.update_budget()
         for fault in tuple(self.lost_answers):
             fault(call)
 
     def settle(self, world: World) -> None:
         self.data_rules.note_hindrances()
+        self.hosts.flap()
         self.outage.settle()
         self.hosts.settle()
         # Without the effects, the fakes leave the evicted pods to `workloads`.
@@ -367,6 +408,7 @@ class Cluster:
         join_with_tokens(world)
         world.mend()
         readiness(world)
+        label_nodes(world, self.pool)
         self.hosts.taint_nodes()
         self.workloads.settle()
         if self.autoscaler:
@@ -381,7 +423,10 @@ class Cluster:
         for one, events in list(world.scheduled.items()):
             if all(world.now - event.not_before > _MAINTENANCE_TAKES for event in events):
                 del world.scheduled[one]
+        blocked = {one.id for one in world.instances.values() if one.zone == self.blocked_zone}
         world.unreachable &= world.silent.keys() | self.behind_firewall
+        world.unreachable |= blocked
+        self.disruption_rules.note_world()
 
     def _fail_joins(self) -> None:
         world, script = self.world, self.script

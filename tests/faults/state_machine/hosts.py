@@ -1,4 +1,4 @@
-"""Hosts boot slowly, drivers taint new Nodes, and some hosts never return."""
+"""Hosts boot slowly, drivers taint new Nodes, kubelets flap, and some hosts never return."""
 
 from __future__ import annotations
 
@@ -14,6 +14,20 @@ _CHECKS_FAIL_AFTER = 2 * MINUTE
 _REPLACED_AFTER = 5 * MINUTE
 
 
+@dataclass(frozen=True)
+class Flaps:
+    """A kubelet is silent for `down` and answers for `up`, in turn. Its pods go on running."""
+
+    since: datetime
+    until: datetime
+    down: timedelta
+    up: timedelta
+
+    def silent_since(self, now: datetime) -> datetime | None:
+        elapsed = (now - self.since) % (self.down + self.up)
+        return now - elapsed if now < self.until and elapsed < self.down else None
+
+
 @dataclass
 class Hosts:
     """`lost` says since when each host is dead. EC2 calls it running, and fails its checks."""
@@ -23,6 +37,9 @@ class Hosts:
     driver_starts: bool = True
     lost: dict[InstanceId, datetime] = field(default_factory=dict)
     booting: dict[InstanceId, datetime] = field(default_factory=dict)
+    flaps: dict[InstanceId, Flaps] = field(default_factory=dict)
+    flapped_at: dict[InstanceId, datetime] = field(default_factory=dict)
+    _silences: dict[InstanceId, datetime] = field(default_factory=dict)
     _tainted: set[InstanceId] = field(default_factory=set)
 
     def __post_init__(self) -> None:
@@ -31,6 +48,23 @@ class Hosts:
     def settle(self) -> None:
         self._boot()
         self._keep_lost()
+
+    def flap(self) -> None:
+        """A reboot that helps ends the flapping. So does any worse fault."""
+        world = self.world
+        for one, flaps in list(self.flaps.items()):
+            self.flapped_at[one] = world.now
+            own = self._silences.pop(one, None)
+            is_down = one in world.disks.cut_off or one in self.lost or one in world.mends_at
+            is_down |= world.instances[one].state is not InstanceState.RUNNING
+            if is_down or world.silent.get(one, own) != own:
+                del self.flaps[one]
+            elif since := flaps.silent_since(world.now):
+                world.silent[one] = self._silences[one] = since
+            else:
+                world.silent.pop(one, None)
+                if world.now >= flaps.until:
+                    del self.flaps[one]
 
     def fails_health_check(self, one: InstanceId) -> bool:
         return one in self.lost and self.world.now - self.lost[one] >= _REPLACED_AFTER

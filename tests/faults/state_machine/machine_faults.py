@@ -98,6 +98,7 @@ def impair(cluster: Cluster) -> None:
 
 
 def mend_hosts(cluster: Cluster) -> None:
+    cluster.hosts.flaps.clear()
     cluster.world.silent.clear()
     cluster.world.impaired.clear()
     cluster.world.disks.broken_hosts.clear()

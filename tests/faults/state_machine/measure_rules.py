@@ -14,6 +14,7 @@ from functions.domain.resources import Group, GroupInstance, InstanceId, Node, T
 from functions.domain.zones import ShiftKind
 from tests.faults.restores import MINUTE
 from tests.faults.state_machine.hosts import DRIVER_TAINT
+from tests.faults.state_machine.pools import LASTING_TAINTS
 from tests.faults.state_machine.rules import require
 from tests.faults.state_machine.workloads import is_alive
 from tests.model.worlds import CONTROL_PLANES
@@ -141,12 +142,17 @@ class MeasureRules:
         node = world.node_of(one)
         if node is None or not is_alive(world, one) or member.terminating:
             return
+        if member.pending and group.name in world.renewals and cluster.worker_rules.is_held(one):
+            # A renewal cannot withdraw this new worker. rules.py demands an alert about its hook.
+            return
         if member.pending and not self._is_renewed(group) and not world.is_control_plane(one):
             yield Measure("the launch hook of a Ready worker", one, 30)
         if node.outdated_taint and not self._is_renewed(group):
             yield Measure("the taint of a renewal", one, 30)
         if self._is_closed(node) and not self._may_be_closed(one, group):
-            yield Measure("a cordon or a taint", one, 30)
+            # A renewal has an hour to drain an old worker first.
+            drains_first = cluster.drive.settings.policy.renew_drains_first and node.outdated_taint
+            yield Measure("a cordon or a taint", one, 90 if drains_first else 30)
 
     def _standby_has_a_cause(self, group: Group) -> bool:
         cluster, world = self.cluster, self.world
@@ -167,8 +173,8 @@ class MeasureRules:
 
     def _is_closed(self, node: Node) -> bool:
         is_cordoned = node.unschedulable and node.uid not in self.world.cordoned_by_people
-        own = (one for one in node.taints if one not in (DRIVER_TAINT, node.outdated_taint))
-        return is_cordoned or any(own)
+        own = {*node.taints} - {DRIVER_TAINT, node.outdated_taint, *LASTING_TAINTS}
+        return is_cordoned or bool(own)
 
     def _may_be_closed(self, one: InstanceId, group: Group) -> bool:
         world = self.world

@@ -38,11 +38,14 @@ def _group(cluster: Cluster) -> str:
     return cluster.pick([CONTROL_PLANES, CONTROL_PLANES, *cluster.world.groups])
 
 
+def launch_new_version(cluster: Cluster, names: list[str]) -> None:
+    version = replace(OLD, version=str(len(cluster.world.calls)))
+    cluster.world.launches |= dict.fromkeys(names, Launches((Launch(version, IMAGE),)))
+
+
 def renew(cluster: Cluster) -> None:
-    world = cluster.world
-    names = list(world.groups) if cluster.flip("all groups") else [_group(cluster)]
-    version = replace(OLD, version=str(len(world.calls)))
-    world.launches |= dict.fromkeys(names, Launches((Launch(version, IMAGE),)))
+    names = list(cluster.world.groups) if cluster.flip("all groups") else [_group(cluster)]
+    launch_new_version(cluster, names)
     if cluster.pick(["command", "command", "command", "window"], "by") == "command":
         command(cluster, do="renew")
     else:

@@ -12,6 +12,7 @@ from tests.faults.restores import MINUTE
 from tests.faults.state_machine import (
     backups,
     call_faults,
+    disruptions,
     etcd_faults,
     machine_faults,
     people,
@@ -19,6 +20,7 @@ from tests.faults.state_machine import (
     zone_faults,
 )
 from tests.faults.state_machine.cluster import Cluster
+from tests.faults.state_machine.pools import LASTING_TAINTS
 from tests.faults.state_machine.rules import ENDS_WITHIN, require
 from tests.model.builders import TARGET_GROUP
 from tests.model.world import NO_NODE
@@ -62,6 +64,8 @@ def recover(cluster: Cluster) -> None:
     world = cluster.world
     _end_troubles(cluster)
     end = world.now + _COMPLETE_WITHIN
+    if _renewals_may_stall(cluster):
+        end += ENDS_WITHIN
     while lack := _lack(cluster):
         require(world.now < end, f"in the end, the cluster lacks {lack}")
         if _needs_a_rebuild(cluster):
@@ -79,10 +83,18 @@ def recover(cluster: Cluster) -> None:
     require(not _lack(cluster), f"without any trouble, the cluster has lost {_lack(cluster)}")
 
 
+def _renewals_may_stall(cluster: Cluster) -> bool:
+    """Return whether only the alert `renewal-stuck`, which takes hours, brings the operator."""
+    drains_first = cluster.drive.settings.policy.renew_drains_first
+    hides_claims = cluster.storage == "disposable" and not cluster.world.may_read_volumes
+    return hides_claims or (cluster.workloads.guards_primary and not drains_first)
+
+
 def _end_troubles(cluster: Cluster) -> None:
     """Lost hosts stay lost."""
     world = cluster.world
-    cluster.joins = "work"
+    cluster.joins, cluster.blocked_zone = "work", None
+    disruptions.pods_opt_in(cluster)
     cluster.set_mode("heal")
     for name, group in world.groups.items():
         tags = {key: value for key, value in group.tags.items() if key != people.WINDOW_TAG}
@@ -122,7 +134,10 @@ def _help(cluster: Cluster) -> None:
     machine_faults.start(cluster)
     surroundings.people_uncordon(cluster)
     terminate_a_dead_zone(cluster)
-    if world.budgeted and world.is_renewing and cluster.workloads.pending():
+    disruptions.the_operator_deletes_claims(cluster)
+    disruptions.the_operator_lets_renewals_drain_first(cluster)
+    is_short = any(pod.is_replica for pod in cluster.workloads.pending())
+    if world.budgeted and world.is_renewing and is_short:
         cluster.tell("the operator scales down the workload that has exhausted its budget")
         cluster.workloads.replicas = 1
     for group in filter(cluster.cannot_return, cluster.worker_groups()):
@@ -227,7 +242,8 @@ def _lack(cluster: Cluster) -> str | None:
         "closed renewals": not any(one.is_open or one.attempt for one in world.renewals.values()),
         "Ready Nodes": all(one.ready for one in nodes),
         "Nodes without marks": not any(
-            one.unschedulable or one.has_regrow_marks or one.taints for one in nodes
+            one.unschedulable or one.has_regrow_marks or {*one.taints} - LASTING_TAINTS
+            for one in nodes
         ),
         "pods without marks": not any(pod.uid in world.marked for pod in world.pods)
         and not any(MARKS_ANNOTATION in one.annotations for one in nodes),
@@ -241,6 +257,8 @@ def _lack(cluster: Cluster) -> str | None:
         "closed joins": not any(join.is_open for join in world.joins.values()),
         "backups without a reader": not any(readers),
         "its pods": all(pod.ready or where == NO_NODE for pod, where in world.pods.items()),
+        "an alert about a stranded claim": not world.may_read_volumes
+        or all(map(cluster.rules.is_reported_as_stranded, cluster.workloads.stranded())),
         "an etcd without alarms": not any(one.alarms for one in world.etcd.values()),
         "renewed certificates": all(_is_renewed(cluster, one) for one in control_planes),
         "empty queues": not (world.passes or world.later),

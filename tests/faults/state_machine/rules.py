@@ -25,6 +25,7 @@ Work = tuple[str, str, str]
 """Its kind, its subject, and a pattern for the alerts that tell the operator of it."""
 STRANGERS = [machine(0x900 + number) for number in range(4)]
 ENDS_WITHIN = timedelta(hours=3)
+_WAIT_OF_A_RENEWAL = "the wait of a renewal"
 
 
 class BrokenRule(BaseException):
@@ -106,7 +107,10 @@ class Rules:
             # This breaker closes three minutes after the API is back, and has no alert.
             is_brief = "could not say which kubelets are alive" in str(refusal)
             is_zonal = re.search("is impaired|is shifted away", str(refusal))
-            require(said or is_brief or is_zonal, "nobody was told of a refusal", refusal)
+            # If only a person can lift a refusal, another alert says so.
+            reason = re.escape(str(refusal[1]).removeprefix("refused: "))
+            is_told = said or self.was_alerted(f"^repair-exhausted {refusal[0]}.*{reason}")
+            require(is_told or is_brief or is_zonal, "nobody was told of a refusal", refusal)
             kept = ((one, entry.get("then")) for one, entry in reversed(world.history))
             require(refusal in kept, "a refusal is not in the history", refusal)
 
@@ -121,11 +125,17 @@ class Rules:
             if work in self._reported or self.was_alerted(pattern, self._seen_alerts):
                 self._reported.add(work)
                 continue
-            if self.cluster.calls_fail or self.cluster.is_paused:
+            advances = kind == _WAIT_OF_A_RENEWAL and self._renewals_advance(subject)
+            if self.cluster.calls_fail or self.cluster.is_paused or advances:
                 since = world.now
             require(world.now - since < ENDS_WITHIN, f"{kind} has no end and no alert", subject)
             self.unreported[work] = since
         self._seen_alerts = len(world.alerts)
+
+    def _renewals_advance(self, group: str) -> bool:
+        """Return whether another group has its turn, or a machine of this one leaves anyway."""
+        is_behind = any(renewal.attempt for renewal in self.world.renewals.values())
+        return is_behind or any(one.terminating for one in self.world.groups[group].members)
 
     def _open_work(self) -> Iterator[Work]:
         cluster, world = self.cluster, self.world
@@ -137,10 +147,10 @@ class Rules:
         first = world.renewals.get(CONTROL_PLANES)
         for name, renewal in world.renewals.items():
             if renewal.attempt or renewal.stage is Stage.RUNNING:
-                yield "a renewal", name, "renew"
+                yield "a renewal", name, "renew|^volume-stranded"
             elif renewal.is_open and (renewal is first or not (first and first.is_open)):
                 # It has changed nothing yet, so an alert about its obstacle is enough.
-                yield "the wait of a renewal", name, "."
+                yield _WAIT_OF_A_RENEWAL, name, "."
         for name, group in world.groups.items():
             for process in sorted(group.suspended_processes):
                 # A refresh gets one alert, however often it is suspended.
@@ -156,6 +166,13 @@ class Rules:
                 yield "a case", one, f"{one}|{outage}"
         for one, _ in cluster.auto_scaling.holds:
             yield "a lifecycle hook", one, f"{one}|{outage}"
+
+    def is_reported_as_stranded(self, name: str) -> bool:
+        """Without the permission for PersistentVolumes, Regrow can name only the zone."""
+        if self.world.may_read_volumes:
+            return self.was_alerted(f"^volume-stranded.*default/{name}")
+        zone = self.cluster.workloads.volumes[name]
+        return zone is not None and self.was_alerted(f"^volume-stranded.*{zone}")
 
     def was_alerted(self, pattern: str, first: int = 0) -> bool:
         world = self.world

@@ -21,6 +21,7 @@ from tests.faults.state_machine import (
     ageing,
     backups,
     call_faults,
+    disruptions,
     etcd_faults,
     machine_faults,
     people,
@@ -54,8 +55,8 @@ _FAMILIES: list[Sequence[Step]] = [
     surroundings.STEPS,
     surroundings.STEPS,
     zone_faults.STEPS,
+    disruptions.STEPS,
 ]
-_COMPARED = 0.2
 _HEALED_WITHIN = timedelta(hours=3)
 _WAITS_S = (0, 0, 0, 1, 1, 5, 5, 20, 60, 130, 300, 600, 1800, 4200)
 
@@ -79,7 +80,7 @@ def play(seed: int, *, in_detail: bool = False) -> Outcome:
 
     cause = None
     try:
-        (_compare if luck.random() < _COMPARED else _storm)(a_cluster, luck)
+        luck.choice([_storm, _storm, _storm, _compare, _disrupt])(a_cluster, luck)
     except BrokenRule as broken:
         cause, end = broken.args[0], "; ".join(map(str, broken.args))
     except Exception as error:
@@ -98,13 +99,34 @@ def _storm(a_cluster: Callable[..., Cluster], luck: Random) -> None:
     recover(cluster)
 
 
+def _disrupt(a_cluster: Callable[..., Cluster], luck: Random) -> None:
+    """Give Regrow a reason to disrupt a worker, and the time for it. Few faults distract it."""
+    cluster = a_cluster(luck, spares_quorum=False, is_spread=True)
+    if luck.random() < 0.7:
+        _take(cluster, disruptions.the_operator_enables_zones_and_repairs)
+    for step in luck.choices(disruptions.OBSTACLES, k=luck.choice([0, 0, 1, 2])):
+        _take(cluster, step)
+    cluster.run(3 * MINUTE)
+    _take(cluster, luck.choice(disruptions.CAUSES))
+    for _ in range(luck.choice([0, 0, 1, 2])):
+        _wait(cluster)
+        _take(cluster, luck.choice(luck.choice([disruptions.STEPS, surroundings.STEPS])))
+    for _ in range(2):
+        cluster.run(50 * MINUTE, longest_skip=10 * MINUTE)
+        disruptions.the_operator_deletes_claims(cluster)
+    recover(cluster)
+
+
 def _compare(a_cluster: Callable[..., Cluster], luck: Random) -> None:
     """Play the same faults at the same times with a switch off and on."""
     switch, seed = luck.choice(switch_rules.SWITCHES), luck.random()
     others = (*surroundings.OF_WORKERS, people.pause_the_cluster)
+    faults = [*[surroundings.the_weak_zone_goes_dark] * 2, surroundings.hosts_die_for_good]
     steps = [
         *luck.choices(others, k=luck.randint(0, 3)),
-        luck.choice([*[surroundings.the_weak_zone_goes_dark] * 2, surroundings.hosts_die_for_good]),
+        disruptions.a_worker_flaps
+        if switch is switch_rules.repair_flapping
+        else luck.choice(faults),
         *luck.choices(surroundings.OF_THE_ZONE + others, k=luck.randint(0, 2)),
         *(mend for mend in surroundings.MENDING if luck.random() < 0.6),
     ]
@@ -121,6 +143,8 @@ def _compare(a_cluster: Callable[..., Cluster], luck: Random) -> None:
             cluster.run(due - cluster.world.now)
         cluster.run(_HEALED_WITHIN, longest_skip=10 * MINUTE)
         if terminate_a_dead_zone(cluster):
+            # Without the switch, these hosts were replaced hours ago, before capacity ran out.
+            cluster.world.sold_out &= not is_on
             cluster.run(_HEALED_WITHIN, longest_skip=10 * MINUTE)
         health[is_on] = switch_rules.Health.of(cluster)
     switch_rules.compare(switch, health[True], health[False])

@@ -55,8 +55,12 @@ def a_person_reboots(cluster: Cluster) -> None:
 
 
 def a_person_cordons(cluster: Cluster) -> None:
+    cordon(cluster, cluster.pick(cluster.first))
+
+
+def cordon(cluster: Cluster, one: InstanceId) -> None:
     world = cluster.world
-    node = world.node_of(cluster.pick(cluster.first))
+    node = world.node_of(one)
     if node and not node.unschedulable and world.disks.api_answers:
         version = str(int(node.resource_version) + 1)
         world.nodes[node.name] = replace(node, unschedulable=True, resource_version=version)

@@ -8,7 +8,7 @@ from __future__ import annotations
 from collections.abc import Callable
 from dataclasses import dataclass, replace
 
-from functions.domain.repair_policy import FAST_REPLACE_TAG
+from functions.domain.repair_policy import FAST_REPLACE_TAG, REPAIR_FLAPPING_TAG
 from functions.domain.silent_hosts import MOVE_PODS_TAG
 from tests.faults.state_machine.cluster import Cluster
 from tests.faults.state_machine.hosts import DRIVER_TAINT
@@ -42,6 +42,11 @@ def mark_pods(cluster: Cluster, is_on: bool) -> None:
     cluster.drive.settings = replace(settings, policy=replace(settings.policy, marks_pods=is_on))
 
 
+def repair_flapping(cluster: Cluster, is_on: bool) -> None:
+    for name in cluster.world.groups:
+        cluster.tag(name, {REPAIR_FLAPPING_TAG: "yes" if is_on else "no"})
+
+
 Switch = Callable[[Cluster, bool], None]
 SWITCHES: tuple[Switch, ...] = (
     survive_zones,
@@ -50,24 +55,25 @@ SWITCHES: tuple[Switch, ...] = (
     move_pods,
     rehearse,
     mark_pods,
+    repair_flapping,
 )
 
 
 @dataclass(frozen=True)
 class Health:
+    """`reported_pods` are those whose stranded volume the alert `volume-stranded` has named."""
+
     pods: int
     voters: int
-    stranded_pods: int
+    reported_pods: int
     tainted_workers: int = 0
 
     @classmethod
     def of(cls, cluster: Cluster) -> Health:
         world, workloads = cluster.world, cluster.workloads
-        workers = (one.id for group in cluster.worker_groups() for one in group.members)
-        zones = {world.instances[one].zone for one in workers}
-        stranded = sum(zone not in zones for zone in workloads.volumes.values())
+        reported = sum(map(cluster.rules.is_reported_as_stranded, workloads.stranded()))
         tainted = sum(DRIVER_TAINT in node.taints for node in world.nodes.values())
-        return cls(len(workloads.running()), sum(cluster.voters().values()), stranded, tainted)
+        return cls(len(workloads.running()), sum(cluster.voters().values()), reported, tainted)
 
 
 def compare(switch: Switch, on: Health, off: Health) -> None:
@@ -79,10 +85,10 @@ def compare(switch: Switch, on: Health, off: Health) -> None:
 
 
 def _excused_pods(switch: Switch, on: Health, off: Health) -> int:
-    if switch is not survive_zones:
+    if switch not in (survive_zones, repair_flapping):
         return 0
-    # A shifted group replaces a dead worker in another zone, so its volume has no worker. Only
-    # AZRebalance brings one back, which this model lacks. worker_rules.py guards healthy workers.
-    stranded = max(0, on.stranded_pods - off.stranded_pods)
-    # It also replaces that worker minutes later. A driver that breaks meanwhile taints the new one.
+    # These replace a faulty worker, perhaps in another zone. Only the operator can then help its
+    # volume, so the alert must have named the claim. worker_rules.py guards healthy workers.
+    stranded = max(0, on.reported_pods - off.reported_pods)
+    # A driver that has broken by then taints the new worker, and would have spared the old one.
     return stranded + ROOM * max(0, on.tainted_workers - off.tainted_workers)

@@ -22,7 +22,9 @@ if TYPE_CHECKING:
     from tests.faults.state_machine.cluster import Cluster
 
 # Regrow decides in one pass and acts in another, so it may miss what has changed this lately.
-_LATELY = 2 * MINUTE
+LATELY = 2 * MINUTE
+# Ten healthy minutes end the count of failures, and the drain for a repair may take twenty more.
+_FLAPPING_COUNTS_FOR = 30 * MINUTE
 
 
 class WorkerRules:
@@ -49,6 +51,7 @@ class WorkerRules:
                     self._open[one] = (node, world.now)
                 is_doomed = one in world.impaired or one in world.interrupted
                 is_doomed |= one in world.scheduled or one in world.advised
+                is_doomed |= self._has_flapped(one)
                 is_new = member.pending and one not in self._were_in_standby
                 if is_alive(world, one) and not is_doomed and not is_new:
                     self._healthy[one] = node
@@ -69,6 +72,7 @@ class WorkerRules:
                 require(self._allowance[name] >= 0, "Regrow ends more workers than it needs", one)
                 ours = [other for other in self._were_in_standby if self._group(other) == name]
                 self._judge("Regrow", one, ours)
+                require(not self._opts_out(one), "Regrow ends a worker whose pod opts out", one)
         if new:
             self.note_workers()
 
@@ -81,25 +85,48 @@ class WorkerRules:
         refresh_workers(world)
         for one, was in before.items():
             is_ended = was.in_service and not self.cluster.in_service(one)
-            if is_ended and one in self._healthy and one not in released and self.cluster.runs(one):
+            if not is_ended or not self.cluster.runs(one):
+                continue
+            self.cluster.disruption_rules.judge_choice("a renewal", one)
+            if one in self._healthy and one not in released:
                 name = self._group(one)
                 is_needed = one in world.refreshes[name].old
                 require(is_needed, "a renewal ends a worker that is up to date", one)
                 self._judge("a renewal", one, [new for new in released if self._group(new) == name])
 
-    def is_last_for_a_volume(self, one: InstanceId) -> bool:
+    def is_needed(self, one: InstanceId) -> bool:
+        return self._is_last_for_a_volume(one) or self.is_held(one)
+
+    def is_held(self, one: InstanceId) -> bool:
+        """Return whether the worker has a local volume, or a pod that may not be evicted."""
+        world = self.world
+        return (
+            one in self.cluster.workloads.disks.values()
+            or self._opts_out(one)
+            or any(pod.name in world.budgeted for pod, on in world.pods.items() if on == one)
+        )
+
+    def _is_last_for_a_volume(self, one: InstanceId) -> bool:
         world, workloads = self.world, self.cluster.workloads
-        there = (other for other in self._open if self._zone(other) == self._zone(one))
-        return not any(self._serves_for(other, one) for other in there) and any(
+        others = [node for other, (node, _) in self._open.items() if self._serves_for(other, one)]
+        return any(
             world.attachments.get(pod.name) == where == one
-            and world.now - workloads.attached_at[pod.name] > _LATELY
+            and world.now - workloads.attached_at[pod.name] > LATELY
+            and not any(workloads.admits(pod, node) for node in others)
             for pod, where in world.pods.items()
         )
+
+    def _opts_out(self, one: InstanceId) -> bool:
+        return any(pod.opt_out_annotation for pod, on in self.world.pods.items() if on == one)
+
+    def _has_flapped(self, one: InstanceId) -> bool:
+        at = self.cluster.hosts.flapped_at.get(one)
+        return at is not None and self.world.now - at <= _FLAPPING_COUNTS_FOR
 
     def _judge(self, who: str, one: InstanceId, successors: Collection[InstanceId]) -> None:
         serves = any(self._serves_for(other, one) for other in successors)
         require(serves, f"{who} ends a healthy worker before its successor serves", one)
-        is_needed = self.is_last_for_a_volume(one)
+        is_needed = self._is_last_for_a_volume(one)
         require(not is_needed, f"{who} ends the last worker in the zone of a volume", one)
         self._open.pop(one, None)
 
@@ -108,10 +135,7 @@ class WorkerRules:
             return False
         node, at = self._open[other]
         is_usable = blocking_taints(node) <= blocking_taints(self.world.nodes[old])
-        return is_usable and self.world.now - at <= _LATELY
+        return is_usable and self.world.now - at <= LATELY
 
     def _group(self, one: InstanceId) -> str:
         return self.world.instances[one].group or ""
-
-    def _zone(self, one: InstanceId) -> str:
-        return self.world.instances[one].zone

@@ -1,4 +1,4 @@
-"""What Kubernetes does with pods: a Deployment with a budget, and pods with a volume in one zone.
+"""What Kubernetes does with pods: a Deployment with a budget, and databases with volumes.
 
 Sources in the Kubernetes documentation: "Taint based Evictions", "Disruptions", "Force Delete
 StatefulSet Pods" and "Non-graceful node shutdown handling".
@@ -12,17 +12,23 @@ from datetime import datetime
 from itertools import count
 
 from functions.domain.leases import DEFAULT_TOLERATION
-from functions.domain.resources import InstanceId, InstanceState, Node, Pod, Taint
+from functions.domain.node_selectors import NodeSelector
+from functions.domain.resources import InstanceId, InstanceState, Node, Pod, Taint, Toleration
+from functions.domain.volumes import Volume
+from tests.faults.state_machine.pools import DISK_LABEL, POOL_LABELS, POOL_TAINT, ZONE_LABEL
 from tests.model.builders import NOW
 from tests.model.world import NO_NODE, World
 
 ROOM = 4
 """How many pods fit on a worker."""
 _WEB = "default/web"
+_OPT_OUT = "regrow.dev/do-not-evict=true"
+_PRIMARY = "db-0"
 
 
 def blocking_taints(node: Node) -> set[Taint]:
-    return {taint for taint in node.taints if taint.effect != "PreferNoSchedule"}
+    """Return the taints that no pod tolerates."""
+    return {taint for taint in node.taints if taint.effect != "PreferNoSchedule"} - {POOL_TAINT}
 
 
 def _changed_at(node: Node) -> datetime:
@@ -35,14 +41,28 @@ def is_alive(world: World, one: InstanceId) -> bool:
 
 @dataclass
 class Workloads:
-    """`volumes` has the zone of each pod of a StatefulSet. The budget lets one replica go."""
+    """The pods of a Deployment, whose budget lets one replica go, and those of a StatefulSet.
+
+    - `volumes`: the zone of the volume of each database pod, or None for a local volume.
+    - `in_pool`: the databases select the Nodes of their pool, and tolerate its taint.
+    - `guards_primary`: the PDB of the first database opens only when its Node is cordoned.
+    - `opts_out`: the first database and the first replica forbid their eviction.
+    - `disks`: the machine with the data of each local volume. The scheduler chooses it.
+    """
 
     world: World
     replicas: int
-    volumes: dict[str, str]
+    volumes: dict[str, str | None]
     has_budget: bool
+    in_pool: bool = False
+    guards_primary: bool = False
+    opts_out: bool = False
+    disks: dict[str, InstanceId] = field(default_factory=dict)
     attached_at: dict[str, datetime] = field(default_factory=dict)
     _numbers: count[int] = field(default_factory=count)
+
+    def __post_init__(self) -> None:
+        self._publish_volumes()
 
     def settle(self) -> None:
         if self.world.disks.api_answers:
@@ -51,6 +71,7 @@ class Workloads:
             self._schedule()
             self._move_volumes()
             self._report_readiness()
+            self._annotate()
             self.update_budget()
 
     def running(self) -> list[Pod]:
@@ -65,9 +86,52 @@ class Workloads:
         return [pod for pod, where in self.world.pods.items() if where == NO_NODE]
 
     def update_budget(self) -> None:
-        if self.has_budget:
-            ready = {pod.name for pod in self.world.pods if pod.is_replica and pod.ready}
-            self.world.budgeted = ready if len(ready) < self.replicas else set()
+        world = self.world
+        ready = {pod.name for pod in world.pods if pod.is_replica and pod.ready}
+        world.budgeted = ready if self.has_budget and len(ready) < self.replicas else set()
+        for pod, where in world.pods.items() if self.guards_primary else ():
+            if pod.name == _PRIMARY and pod.ready and not world.nodes[where].unschedulable:
+                world.budgeted.add(pod.name)
+
+    def admits(self, pod: Pod, node: Node) -> bool:
+        """Return whether the Node is in the pod's pool, and can reach its volume."""
+        if node.control_plane or (POOL_TAINT in node.taints) != bool(pod.tolerations):
+            return False
+        if pod.is_replica:
+            return True
+        if zone := self.volumes[pod.name]:
+            return node.labels[ZONE_LABEL] == zone
+        # An anti-affinity gives each database a disk of its own.
+        disk = self.disks.get(pod.name)
+        return node.name == disk if disk else node.name not in self.disks.values()
+
+    def stranded(self) -> list[str]:
+        """Return the databases whose volume keeps them from each Node that they could use."""
+        nodes = self.world.nodes.values()
+        return [
+            pod.name
+            for pod in self.pending()
+            if self.volumes.get(pod.name) or pod.name in self.disks
+            if not any(self.admits(pod, node) for node in nodes)
+        ]
+
+    def delete_claim(self, name: str) -> None:
+        del self.disks[name]
+        self._publish_volumes()
+
+    def _publish_volumes(self) -> None:
+        places = {name: {ZONE_LABEL: zone} for name, zone in self.volumes.items() if zone}
+        places |= {name: {DISK_LABEL: disk} for name, disk in self.disks.items()}
+        self.world.volumes = [
+            Volume(f"default/{name}", NodeSelector.of_labels(labels))
+            for name, labels in places.items()
+        ]
+
+    def _annotate(self) -> None:
+        pods, wanted = self.world.pods, _OPT_OUT if self.opts_out else None
+        for pod in [pod for pod in pods if pod.name in (_PRIMARY, "pod-0")]:
+            if pod.opt_out_annotation != wanted:
+                pods[replace(pod, opt_out_annotation=wanted)] = pods.pop(pod)
 
     def _end_pods(self) -> None:
         world = self.world
@@ -91,7 +155,12 @@ class Workloads:
         for _ in range(self.replicas - len(replicas)):
             pods[replace(self._pod(_WEB), is_replica=True)] = NO_NODE
         for name in sorted(self.volumes.keys() - {pod.name for pod in pods}):
-            pods[replace(self._pod("default/db"), name=name, claims=(f"default/{name}",))] = NO_NODE
+            pod = replace(self._pod("default/db"), name=name, claims=(f"default/{name}",))
+            if self.in_pool:
+                toleration = Toleration(POOL_TAINT.key, POOL_TAINT.effect, value=POOL_TAINT.value)
+                selector = NodeSelector.of_labels(POOL_LABELS)
+                pod = replace(pod, selectors=(selector,), tolerations=(toleration,))
+            pods[pod] = NO_NODE
 
     def _pod(self, workload: str) -> Pod:
         name, now = f"pod-{next(self._numbers)}", self.world.now
@@ -117,12 +186,14 @@ class Workloads:
                         del world.pods[self._replicas_on(best)[0]]
                     world.pods[pod] = best.name
                     load = Counter(world.pods.values())
+                    if pod.claims and not self.volumes[pod.name] and pod.name not in self.disks:
+                        self.disks[pod.name] = world.kubelet_of(best.name)
+                        self.attached_at[pod.name] = world.now
+                        self._publish_volumes()
 
     def _fits(self, pod: Pod, node: Node, load: int) -> bool:
-        if pod.is_replica:
-            return load < ROOM
-        zone = self.world.instances[self.world.kubelet_of(node.name)].zone
-        return zone == self.volumes[pod.name] and (load < ROOM or bool(self._replicas_on(node)))
+        has_room = load < ROOM or (not pod.is_replica and bool(self._replicas_on(node)))
+        return has_room and self.admits(pod, node)
 
     def _replicas_on(self, node: Node) -> list[Pod]:
         return [pod for pod, on in self.world.pods.items() if on == node.name and pod.is_replica]
@@ -131,7 +202,7 @@ class Workloads:
         """Only a live kubelet unmounts a volume. `settle_workers` frees those of fenced Nodes."""
         world = self.world
         for pod, where in world.pods.items():
-            if pod.claims and (holder := world.attachments.get(pod.name)) != where:
+            if self.volumes.get(pod.name) and (holder := world.attachments.get(pod.name)) != where:
                 if holder and is_alive(world, world.kubelet_of(holder)):
                     del world.attachments[pod.name]
                 if where != NO_NODE and pod.name not in world.attachments:
@@ -148,7 +219,7 @@ class Workloads:
                 where != NO_NODE
                 and world.nodes[where].ready
                 and not pod.is_terminating
-                and (not pod.claims or world.attachments.get(pod.name) == where)
+                and (not self.volumes.get(pod.name) or world.attachments.get(pod.name) == where)
                 and (pod.ready or is_alive(world, world.kubelet_of(where)))
             )
             if pod.ready != is_ready:
