@@ -5,6 +5,7 @@ The sweep sends an alert about these machines:
 - Their case has been open for STUCK_AFTER.
 - EC2 has been stopping or terminating them for that long.
 - They were launched that long ago and are in service, but never had a Node.
+- They have been drained in their launch hook for that long, because a renewal withdraws them.
 - Their group retains them after the terminate hook has timed out.
 - They are in a lifecycle state or a lifecycle hook that Regrow does not act on.
 """
@@ -98,6 +99,13 @@ def _long_waits(
     if facts.is_stopping and stopping_for >= STUCK_AFTER:
         yield "have been shutting down for an hour", _by_force(facts)
     member = verdict.member
+    if member and member.pending and drained_for >= STUCK_AFTER:
+        yield (
+            "are withdrawn by their renewal, but not drained after an hour",
+            "a PDB, an annotation or a local volume keeps them. When their launch hook expires, "
+            "Auto Scaling terminates them with their pods.\n"
+            f"To see what keeps {facts.instance_id}, run: regrow explain {facts.instance_id}",
+        )
     if member and member.retained:
         yield (
             "are retained after their terminate hook timed out",
