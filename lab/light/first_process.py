@@ -80,7 +80,7 @@ def _run(paths: WorldPaths) -> None:
             servers.await_api()
             servers.start("kube-controller-manager")
             servers.start("kube-scheduler")
-            volumes.create_storage_class(servers.api)
+            volumes.create_storage_classes(servers.api)
             print("up", flush=True)
             kubelets = Kubelets(servers.api, machines)
             _repeat(servers.require_running, kubelets.step, partial(volumes.step, servers.api))

@@ -21,7 +21,7 @@ from lab.cloud.compute.ec2 import MachinesBackend
 from lab.cloud.extension import ACCOUNT, REGION
 from lab.light.api import Api, ApiError, Object
 from lab.light.machines import PlayedMachines
-from lab.light.volumes import volumes_by_claim
+from lab.light.volumes import TOPOLVM_NODE, volumes_by_claim
 from lab.machines.fake_nodes import lease_of, node_of
 
 BOOT_S = 2.0
@@ -59,7 +59,7 @@ class Kubelets:
                     self._api.send("POST", "/api/v1/nodes", _node(machine, boot_id))
 
     def _report(
-        self, node: Object, boot_id: str, pods: list[Object], volumes: Mapping[str, str]
+        self, node: Object, boot_id: str, pods: list[Object], volumes: Mapping[str, str | None]
     ) -> None:
         name, status = node["metadata"]["name"], node["status"]
         self._renew_lease(node)
@@ -97,10 +97,15 @@ class Kubelets:
         has_finished = pod["status"]["phase"] in ("Succeeded", "Failed")
         if has_finished or not self._has_waited(f"start {pod['metadata']['uid']}", POD_S):
             return
+        gates = pod["spec"].get("readinessGates", ())
+        is_ready = all(_is_true(pod, gate["conditionType"]) for gate in gates)
+        if pod["status"]["phase"] == "Running" and not is_ready:
+            return
         now = f"{datetime.now(UTC):%Y-%m-%dT%H:%M:%SZ}"
+        states = {"Initialized": True, "ContainersReady": True, "Ready": is_ready}
         conditions = [
-            {"type": kind, "status": "True", "lastTransitionTime": now}
-            for kind in ("Initialized", "ContainersReady", "Ready")
+            {"type": kind, "status": str(state), "lastTransitionTime": now}
+            for kind, state in states.items()
         ]
         running = {"ready": True, "restartCount": 0, "state": {"running": {"startedAt": now}}}
         containers = [
@@ -145,6 +150,7 @@ def _node(machine: str, boot_id: str) -> Object:
         }
     )
     user_data = base64.b64decode(str(instance.user_data or "")).decode(errors="replace")
+    node["metadata"]["labels"][TOPOLVM_NODE] = machine
     for label in _option("node-labels", user_data):
         key, _, value = label.partition("=")
         node["metadata"]["labels"][key] = value
@@ -167,16 +173,21 @@ def _taint(text: str) -> Object:
     return {"key": key, "value": value, "effect": effect}
 
 
-def _volumes(pod: Object, volumes: Mapping[str, str]) -> list[str]:
-    """Return the volumes of the pod's claims. An unbound claim has an empty text."""
+def _volumes(pod: Object, volumes: Mapping[str, str | None]) -> list[str]:
+    """Return the volumes that must be attached for the pod. An unbound claim has an empty text."""
     namespace = pod["metadata"]["namespace"]
     claims = [one.get("persistentVolumeClaim") for one in pod["spec"].get("volumes", ())]
-    return [volumes.get(f"{namespace}/{claim['claimName']}", "") for claim in claims if claim]
+    names = (volumes.get(f"{namespace}/{claim['claimName']}", "") for claim in claims if claim)
+    return [name for name in names if name is not None]
 
 
 def _is_ready(node_or_pod: Object) -> bool:
+    return _is_true(node_or_pod, "Ready")
+
+
+def _is_true(node_or_pod: Object, condition: str) -> bool:
     conditions = node_or_pod["status"].get("conditions", ())
-    return any(one["type"] == "Ready" and one["status"] == "True" for one in conditions)
+    return any(one["type"] == condition and one["status"] == "True" for one in conditions)
 
 
 def _path(pod: Object) -> str:

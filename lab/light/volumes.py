@@ -1,4 +1,7 @@
-"""Play the EBS driver: make a volume in the zone of its first pod, and attach it when asked.
+"""Play storage drivers: make a volume where its first pod runs, and attach it when asked.
+
+An EBS volume is tied to a zone. Those of TopoLVM and local-path are tied to a Node, and need no
+attachment.
 
 Kubernetes' own controllers decide where a pod with such a volume may run, and when the volume may
 leave a machine. A volume holds no data.
@@ -12,29 +15,44 @@ from lab.light.api import Api, Object
 
 DRIVER = "ebs.csi.aws.com"
 ZONE = "topology.kubernetes.io/zone"
+TOPOLVM_NODE = "topology.topolvm.io/node"
+_TOPOLVM = "topolvm.io"
+# Each StorageClass has its provisioner, and the label that ties its volumes.
+_CLASSES = {
+    "ebs": (DRIVER, ZONE),
+    "topolvm": (_TOPOLVM, TOPOLVM_NODE),
+    "local-path": ("rancher.io/local-path", "kubernetes.io/hostname"),
+}
 _VOLUMES = "/api/v1/persistentvolumes"
 _ATTACHMENTS = "/apis/storage.k8s.io/v1/volumeattachments"
 
 
-def create_storage_class(api: Api) -> None:
-    is_default = {"storageclass.kubernetes.io/is-default-class": "true"}
-    storage_class = {
-        "metadata": {"name": "ebs", "annotations": is_default},
-        "provisioner": DRIVER,
-        "volumeBindingMode": "WaitForFirstConsumer",
-    }
-    api.send("POST", "/apis/storage.k8s.io/v1/storageclasses", storage_class)
+def create_storage_classes(api: Api) -> None:
+    for name, (driver, _) in _CLASSES.items():
+        is_default = {"storageclass.kubernetes.io/is-default-class": json.dumps(driver == DRIVER)}
+        storage_class = {
+            "metadata": {"name": name, "annotations": is_default},
+            "provisioner": driver,
+            "volumeBindingMode": "WaitForFirstConsumer",
+        }
+        api.send("POST", "/apis/storage.k8s.io/v1/storageclasses", storage_class)
+    topolvm = {"metadata": {"name": _TOPOLVM}, "spec": {"attachRequired": False}}
+    api.send("POST", "/apis/storage.k8s.io/v1/csidrivers", topolvm)
 
 
-def volumes_by_claim(api: Api) -> dict[str, str]:
-    """Return the name that a Node's status has for each volume, by `NAMESPACE/CLAIM`."""
+def volumes_by_claim(api: Api) -> dict[str, str | None]:
+    """Return the name that a Node's status has for each volume, by `NAMESPACE/CLAIM`.
+
+    A local volume has None.
+    """
     bound = [one["spec"] for one in api.items(_VOLUMES) if one["status"]["phase"] == "Bound"]
     return {
         "{namespace}/{name}".format_map(spec["claimRef"]): (
             "kubernetes.io/csi/{driver}^{volumeHandle}".format_map(spec["csi"])
+            if spec.get("csi", {}).get("driver") == DRIVER
+            else None
         )
         for spec in bound
-        if "csi" in spec
     }
 
 
@@ -44,10 +62,10 @@ def step(api: Api) -> None:
     for claim in api.items("/api/v1/persistentvolumeclaims"):
         annotations = claim["metadata"].get("annotations", {})
         node = annotations.get("volume.kubernetes.io/selected-node")
-        is_ours = annotations.get("volume.kubernetes.io/storage-provisioner") == DRIVER
+        is_ours = claim["spec"].get("storageClassName") in _CLASSES
         if node and is_ours and _name_for(claim) not in existing:
             labels = json.loads(api.send("GET", f"/api/v1/nodes/{node}"))["metadata"]["labels"]
-            api.send("POST", _VOLUMES, _volume(claim, labels[ZONE]))
+            api.send("POST", _VOLUMES, _volume(claim, labels))
     for attachment in api.items(_ATTACHMENTS):
         if not attachment["status"]["attached"]:
             name = attachment["metadata"]["name"]
@@ -58,8 +76,12 @@ def _name_for(claim: Object) -> str:
     return f"pvc-{claim['metadata']['uid']}"
 
 
-def _volume(claim: Object, zone: str) -> Object:
-    in_zone = {"key": ZONE, "operator": "In", "values": [zone]}
+def _volume(claim: Object, labels: Object) -> Object:
+    driver, key = _CLASSES[claim["spec"]["storageClassName"]]
+    here = {"key": key, "operator": "In", "values": [labels[key]]}
+    source = {"csi": {"driver": driver, "volumeHandle": _name_for(claim)}}
+    if driver not in (DRIVER, _TOPOLVM):
+        source = {"local": {"path": f"/opt/local-path-provisioner/{_name_for(claim)}"}}
     return {
         "metadata": {"name": _name_for(claim)},
         "spec": {
@@ -67,7 +89,7 @@ def _volume(claim: Object, zone: str) -> Object:
             "accessModes": claim["spec"]["accessModes"],
             "storageClassName": claim["spec"]["storageClassName"],
             "claimRef": {key: claim["metadata"][key] for key in ("namespace", "name", "uid")},
-            "csi": {"driver": DRIVER, "volumeHandle": _name_for(claim)},
-            "nodeAffinity": {"required": {"nodeSelectorTerms": [{"matchExpressions": [in_zone]}]}},
+            **source,
+            "nodeAffinity": {"required": {"nodeSelectorTerms": [{"matchExpressions": [here]}]}},
         },
     }
