@@ -20,7 +20,7 @@ from moto.ec2.models import ec2_backends
 from lab.cloud.compute.ec2 import MachinesBackend
 from lab.cloud.extension import ACCOUNT, REGION
 from lab.light.api import Api, ApiError, Object
-from lab.light.machines import PlayedMachines
+from lab.light.machines import KUBELET_STOPPED, PlayedMachines
 from lab.light.volumes import TOPOLVM_NODE, volumes_by_claim
 from lab.machines.fake_nodes import lease_of, node_of
 
@@ -62,6 +62,8 @@ class Kubelets:
         self, node: Object, boot_id: str, pods: list[Object], volumes: Mapping[str, str | None]
     ) -> None:
         name, status = node["metadata"]["name"], node["status"]
+        if KUBELET_STOPPED in node["metadata"].get("annotations", {}):
+            return
         self._renew_lease(node)
         if not _is_ready(node) or status["nodeInfo"]["bootID"] != boot_id:
             self._api.patch(

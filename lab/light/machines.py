@@ -15,6 +15,9 @@ from lab.network.plan import KUBELET_PORT
 
 log = logging.getLogger(__name__)
 
+KUBELET_STOPPED = "lab.regrow.dev/kubelet-stopped"
+"""While its Node has this annotation, a kubelet does nothing. Its host still answers."""
+
 
 @dataclass(frozen=True)
 class _Machine:
