@@ -74,6 +74,7 @@ class Explanation:
     """The decision that a pass would make about one machine.
 
     `control_plane` is the state of all control planes. It is set only if the machine is one.
+    `renewals` has the open renewal of its group, if there is one.
     """
 
     decision: Decision
@@ -81,6 +82,7 @@ class Explanation:
     alerts: tuple[Finding, ...] = ()
     outdated: Outdated | Unknown | None = None
     pause: Pause | None = None
+    renewals: tuple[Renewal, ...] | Unknown = ()
 
 
 @dataclass(frozen=True)
@@ -152,7 +154,9 @@ def explain_machine(
     renewals = read_or_unknown(lambda: current_renewals(ports.store, now=now))
     own += failure_findings(renewals, groups, outdated)
     pause = Restrictions.of_machine(decision.facts, settings.policy).pause(machine, group or "")
-    return Explanation(decision, state, tuple(own), outdated.get(machine), pause)
+    if not isinstance(renewals, Unknown):
+        renewals = tuple(one for one in renewals if one.group == group and one.is_open)
+    return Explanation(decision, state, tuple(own), outdated.get(machine), pause, renewals)
 
 
 def _read_cluster(ports: Ports, settings: Settings, now: datetime) -> ClusterSnapshot:

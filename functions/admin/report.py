@@ -67,6 +67,7 @@ def explained_report(
     report["alerts"] = [_alert(finding) for finding in explained.alerts]
     report["paused"] = str(explained.pause) if explained.pause else None
     report |= outdated_report(explained.outdated)
+    report["renewals"] = renewals_report(explained.renewals)
     if explained.control_plane:
         report["control_plane"] = to_json_data(explained.control_plane)
     return report

@@ -11,6 +11,7 @@ from textwrap import indent
 
 from functions.domain.alert_texts import sentence
 from regrow.texts.output import NOT_INSTALLED, waits
+from regrow.texts.renewal_text import progress
 from regrow.texts.words import (
     REPORTS,
     STEP_WORDS,
@@ -54,6 +55,7 @@ def explanation(report: Answer, *, installed: bool) -> str:
         lines += ["", paused]
     if report.get("outdated"):
         lines += ["", f"It is outdated, because {report['outdated_reason']}."]
+        lines += map(progress, report.get("renewals") or ())
     for alert in alerts:
         lines += ["", f"Alert: {alert['subject']}", indent(alert["text"], "    ")]
     if not installed:

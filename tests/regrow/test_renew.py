@@ -298,6 +298,13 @@ def test_status_names_the_budget_that_a_renewal_waits_for(world: World) -> None:
     assert "regrow renew" not in status.stdout
 
 
+def test_explain_says_what_the_renewal_of_an_outdated_machine_waits_for(world: World) -> None:
+    world.renewals[WORKERS] = RUNNING
+    assert f"The renewal of {WORKERS} runs, 1 of 2 replaced: {BUDGET}" in run("explain", ONE).stdout
+    world.renewals[WORKERS] = FINISHED
+    assert "The renewal" not in run("explain", ONE).stdout
+
+
 def test_status_warns_of_a_window_that_may_be_meant_as_office_hours(world: World) -> None:
     tag(world, WORKERS, {WINDOW_TAG: "Mon 09:00-05:00 UTC"})
     assert "Mon 09:00-17:00 UTC" in " ".join(run("status").stdout.split())
