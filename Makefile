@@ -20,7 +20,8 @@ PAGES := README.md CHANGELOG.md CONTRIBUTING.md SECURITY.md docs events lab/benc
 RUN := $(VENV)/bin/python
 LOCAL := $(RUN) -m regrow local
 # These drills need a real scheduler, but no real machines (tests/light/test_drills.py).
-LIGHT_DRILLS := renew-tainted renew-volumes zone-autoscaler
+LIGHT_DRILLS := renew-tainted renew-volumes renew-local-volumes renew-pools renew-operator \
+	renew-ordinary flapping zone-autoscaler
 # Without WORLD, `status`, `shell` and `down` also find a cluster that the demo has kept.
 NAMED_WORLD := $(if $(filter file,$(origin WORLD)),,--world $(WORLD))
 # This prints `real` if the host can run real machines, and `light` if played ones must do.

@@ -3,6 +3,7 @@
 import json
 import subprocess
 import time
+from contextlib import contextmanager
 
 
 def until(seen, *, within_s=180.0, every_s=0.3):
@@ -44,3 +45,37 @@ def processes(group, folder):
         for pgid, state, arguments in rows
         if (int(pgid) == group or str(folder) in arguments) and not state.startswith("Z")
     ]
+
+
+def nodes_of(cluster, app):
+    """Return the Node of each Ready pod of this app."""
+    pods = ready(cluster, "pods").items()
+    return {
+        name: one["spec"]["nodeName"]
+        for name, one in pods
+        if one["metadata"]["labels"]["app"] == app
+    }
+
+
+@contextmanager
+def removed_pods(cluster):
+    """Yield a function that returns each pod removed so far, with the reason of its disruption."""
+    reason = '{.object.status.conditions[?(@.type=="DisruptionTarget")].reason}'
+    columns = f'jsonpath={{.type}},{{.object.metadata.name}},{reason}{{"\\n"}}'
+    command = ["kubectl", "get", "pods", "--watch", "--output-watch-events", "-o", columns]
+    seen = cluster.world.place.log / "pods.log"
+
+    def removed():
+        assert watch.poll() is None, "the watch has ended"
+        rows = (line.split(",") for line in seen.read_text().splitlines())
+        return [(row[1], row[2]) for row in rows if row[0] == "DELETED"]
+
+    with (
+        seen.open("w") as file,
+        subprocess.Popen(command, stdout=file, process_group=cluster.world.pid) as watch,
+    ):
+        try:
+            until(seen.read_text)
+            yield removed
+        finally:
+            watch.kill()

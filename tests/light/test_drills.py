@@ -1,4 +1,4 @@
-"""Drills with a real scheduler and Regrow's default waits: `make drill DRILL=renew-tainted`."""
+"""Drills with a real scheduler: `make drill DRILL=renew-tainted`."""
 
 import json
 import time
@@ -7,10 +7,25 @@ import pytest
 
 from lab.drills.operating import host_is_mended, network_fails, order
 from lab.light.cluster import WORKERS, user_data
+from lab.light.machines import KUBELET_STOPPED
 from lab.light.volumes import ZONE
 from lab.paths import CHECKOUT
 from regrow.checks.alerts import Subscriber
-from tests.light.looking import objects, ready, until
+from tests.light.looking import nodes_of, objects, ready, removed_pods, until
+from tests.light.workloads import (
+    CAUGHT_UP,
+    HOSTNAME,
+    budget,
+    catch_up,
+    claim,
+    database,
+    in_pool,
+    listing,
+    mounting,
+    operate,
+    pool,
+    workload,
+)
 
 TAINT = "ebs.csi.aws.com/agent-not-ready:NoExecute"
 DATABASES = """
@@ -31,6 +46,7 @@ spec:
     - metadata: {name: data}
       spec: {accessModes: [ReadWriteOnce], resources: {requests: {storage: 1Gi}}}
 """
+EVICTED = "EvictionByEvictionAPI"
 WEB = (CHECKOUT / "lab" / "drills" / "workload.yaml").read_text()
 
 
@@ -47,21 +63,56 @@ def healed(cluster, *options, workers, manifest, pods, groups=(WORKERS,)):
 
 def renew(cluster, *groups, kubelet=""):
     """Give the groups a new launch template, renew them, and return the renewals' last stages."""
+    begin_renewal(cluster, *groups, kubelet=kubelet)
+    return last_stages(cluster, len(groups))
+
+
+def begin_renewal(cluster, *groups, kubelet=""):
+    outdate(cluster, *groups, kubelet=kubelet)
+    cluster.regrow("renew", "--yes")
+
+
+def outdate(cluster, *groups, kubelet=""):
     for group in groups:
         cluster.client("ec2").create_launch_template_version(
             LaunchTemplateName=group,
             SourceVersion="1",
             LaunchTemplateData={"UserData": user_data(f"{kubelet} --node-labels=new=yes")},
         )
-    cluster.regrow("renew", "--yes")
+
+
+def renewals(cluster):
+    return [json.loads(item["record"]["S"]) for item in cluster.query("renewal")]
+
+
+def last_stages(cluster, count=1, meanwhile=lambda: None):
+    """Wait for the end of this many renewals, and call `meanwhile` every few seconds."""
 
     def stages():
-        records = [json.loads(item["record"]["S"]) for item in cluster.query("renewal")]
-        ended = [one for one in records if one["stage"] not in ("waiting", "running")]
-        is_over = len(ended) == len(groups) and not any(one["attempt"] for one in ended)
+        meanwhile()
+        ended = [one for one in renewals(cluster) if one["stage"] not in ("waiting", "running")]
+        is_over = len(ended) == count and not any(one["attempt"] for one in ended)
         return is_over and not cluster.query("case") and [one["stage"] for one in ended]
 
     return until(stages, within_s=1200, every_s=3)
+
+
+def in_service(cluster, group=WORKERS):
+    return {name for name, state in cluster.members(group)[0].items() if state == "InService"}
+
+
+def await_alert(alerts, name, about=""):
+    return until(lambda: alerts.heard(about, name=name), within_s=400, every_s=2)[0]
+
+
+def await_sweep(cluster):
+    """Wait until Regrow has looked at the cluster again."""
+
+    def last():
+        return [item for item in cluster.query("said") if item["sk"]["S"] == "last-sweep"]
+
+    before = last()
+    until(lambda: last() != before, every_s=2)
 
 
 def zones(cluster):
@@ -110,6 +161,198 @@ def test_a_renewal_strands_no_volume_of_a_group_with_more_zones_than_workers(clu
     assert not any(one["ProtectedFromScaleIn"] for one in cluster.group()["Instances"])
     (alert,) = alerts.heard()
     assert any(f"last worker in {zone}" in alert.text for zone in old.values())
+
+
+def test_renew_local_volumes(cluster):
+    """Two of three workers have a replica, which is Ready only after it has copied its data."""
+    cluster.add_workers(3)
+    replicas = database(2, "topolvm", readinessGates=[{"conditionType": CAUGHT_UP}])
+    alerts = healed(cluster, "--hold-launches", workers=3, manifest=listing(replicas), pods=0)
+    for pod in ("db-0", "db-1"):
+        catch_up(cluster, pod)
+    until(lambda: len(nodes_of(cluster, "db")) == 2)
+    old, homes = in_service(cluster), nodes_of(cluster, "db")
+
+    def kept():
+        members = in_service(cluster)
+        return {pod for pod, node in homes.items() if node in members}
+
+    def delete_claim(pod):
+        # The StatefulSet creates the claim again at once, and kubectl may then wait for ever.
+        cluster.kubectl("delete", "pvc", f"data-{pod}", "--wait=false")
+
+    assert renew(cluster, WORKERS) == ["stopped"]
+    assert in_service(cluster) & old == set(homes.values())
+    refusal = await_alert(alerts, "renewal-refused")
+    assert all(refusal.says(f"default/data-{pod}") for pod in homes)
+
+    cluster.regrow(
+        "settings", "set", "regrow:local-volumes", "disposable", "--group", WORKERS, "--yes"
+    )
+    cluster.regrow("renew", "--yes")
+    stranded = await_alert(alerts, "volume-stranded")
+    assert len(kept()) == 1
+    (first,), (second,) = homes.keys() - kept(), kept()
+    assert stranded.says(f"kubectl delete pvc data-{first} --namespace default")
+
+    delete_claim(first)
+    until(lambda: objects(cluster, "pods")[first]["status"]["phase"] == "Running", every_s=1)
+    await_sweep(cluster)
+    assert kept() == {second}
+
+    catch_up(cluster, first)
+    until(lambda: homes[second] not in objects(cluster, "nodes"), every_s=2)
+    delete_claim(second)
+    catch_up(cluster, second)
+    assert last_stages(cluster) == ["finished"]
+    assert in_service(cluster).isdisjoint(old)
+    assert len(nodes_of(cluster, "db")) == 2
+    assert {alert.name for alert in alerts.heard()} == {"renewal-refused", "volume-stranded"}
+
+
+def test_renew_pools(cluster):
+    """The pool has two workers in three zones, so each successor is launched in the wrong one."""
+    cluster.add_workers(3)
+    cluster.add_workers(2, group="db-pool", kubelet=pool("db"))
+    options = {"manifest": listing(database(2, "ebs", **in_pool("db"))), "pods": 2}
+    alerts = healed(cluster, "--hold-launches", workers=5, groups=(WORKERS, "db-pool"), **options)
+    old = {node: zones(cluster)[node] for node in in_service(cluster, "db-pool")}
+    assert set(old.values()) < {zones(cluster)[node] for node in in_service(cluster)}
+
+    def is_refused_for(nodes):
+        assert in_service(cluster, "db-pool") >= nodes
+        reason = "".join(one["reason"] for one in renewals(cluster))
+        return "no other Node can run the pod" in reason and any(one in reason for one in nodes)
+
+    begin_renewal(cluster, "db-pool", kubelet=pool("db"))
+    left = set(old)
+    for node, zone in old.items():
+        until(lambda: is_refused_for(left), within_s=400, every_s=2)
+        await_sweep(cluster)
+        assert is_refused_for(left)
+        assert "no other Node can run the pod" in cluster.regrow("explain", node)
+        cluster.add_workers(1, group=f"db-{zone}", zones=zone[-1], kubelet=pool("db"))
+        left.remove(node)
+        until(lambda node=node: node not in objects(cluster, "nodes"), within_s=400, every_s=2)
+    assert last_stages(cluster) == ["finished"]
+    assert in_service(cluster, "db-pool").isdisjoint(old)
+    assert len(nodes_of(cluster, "db")) == 2
+    assert alerts.heard() == []
+
+
+def test_renew_operator(cluster):
+    """Each worker has a pod whose PDB is at zero. At first, the operator does not run."""
+    cluster.add_workers(2, zones="a")
+    manifest = listing(database(2, "ebs"), budget("db", 0))
+    alerts = healed(cluster, "--hold-launches", workers=2, manifest=manifest, pods=2)
+    cluster.regrow("settings", "set", "REGROW_RENEW_DRAIN_FIRST", "yes", "--yes")
+    cluster.regrow("settings", "set", "REGROW_DRAIN_DEADLINE_S", "30", "--yes")
+    old = in_service(cluster)
+
+    def cordoned():
+        return {
+            name
+            for name, one in objects(cluster, "nodes").items()
+            if one["spec"].get("unschedulable")
+        }
+
+    with removed_pods(cluster) as removed:
+        begin_renewal(cluster, WORKERS)
+        assert len(until(lambda: cordoned() & old, within_s=400, every_s=2)) == 1
+        assert last_stages(cluster) == ["failed"]
+        assert cluster.members()[0] == dict.fromkeys(old, "InService")
+        assert (cordoned(), removed()) == (set(), [])
+        assert not any(one["ProtectedFromScaleIn"] for one in cluster.group()["Instances"])
+        failure = await_alert(alerts, "renewal-failed")
+        assert failure.says("default/db")
+
+        cluster.regrow("settings", "unset", "REGROW_DRAIN_DEADLINE_S", "--yes")
+        cluster.regrow("renew", "--yes")
+        assert last_stages(cluster, meanwhile=lambda: operate(cluster)) == ["finished"]
+        assert sorted(removed()) == [("db-0", EVICTED), ("db-1", EVICTED)]
+    assert in_service(cluster).isdisjoint(old)
+    assert set(nodes_of(cluster, "db").values()) == in_service(cluster)
+    assert alerts.heard() == [failure]
+
+
+def test_renew_ordinary(cluster):
+    """One DaemonSet has an ephemeral local volume on each worker, and one a claim in the pool."""
+    cluster.add_workers(3)
+    cluster.add_workers(1, group="gpu", kubelet=pool("gpu"))
+    scratch = {"volumeClaimTemplate": {"spec": claim("scratch", "topolvm")["spec"]}}
+    cache = mounting("cache", persistentVolumeClaim={"claimName": "cache"})
+    manifest = listing(
+        workload("Deployment", "job", annotations={"regrow.dev/do-not-evict": "true"}),
+        workload("Deployment", "model", pod=in_pool("gpu")),
+        workload("DaemonSet", "logs", pod=mounting("logs", ephemeral=scratch)),
+        workload("DaemonSet", "cache", pod=cache | in_pool("gpu")),
+        claim("cache", "local-path"),
+    )
+    options = {"workers": 4, "manifest": manifest, "pods": 6, "groups": (WORKERS, "gpu")}
+    alerts = healed(cluster, "--hold-launches", **options)
+    ((job, opted_out),) = nodes_of(cluster, "job").items()
+    pinned, plain = in_service(cluster) - {opted_out}
+    tool = workload("Deployment", "tool", pod={"nodeSelector": {HOSTNAME: pinned}})
+    cluster.kubectl("apply", "-f", "-", manifest=listing(tool))
+    until(lambda: nodes_of(cluster, "tool"))
+    old = objects(cluster, "nodes").keys()
+
+    outdate(cluster, "gpu", kubelet=pool("gpu"))
+    begin_renewal(cluster, WORKERS)
+    until(lambda: opted_out not in in_service(cluster), within_s=600, every_s=2)
+    assert in_service(cluster) & {plain, pinned} == {pinned}
+    await_sweep(cluster)
+    assert nodes_of(cluster, "job") == {job: opted_out}
+
+    cluster.kubectl("annotate", "pod", job, "regrow.dev/do-not-evict-")
+    assert last_stages(cluster, 2) == ["finished"] * 2
+    assert old.isdisjoint(objects(cluster, "nodes"))
+    until(lambda: [len(nodes_of(cluster, app)) for app in ("job", "model", "logs")] == [1, 1, 3])
+    assert await_alert(alerts, "pod-pinned", pinned).says("default/tool-")
+    assert {alert.name for alert in alerts.heard()} <= {"pod-pinned", "volume-stranded"}
+
+
+def test_flapping(cluster):
+    """In each of two groups, the kubelet of one worker flaps. The PDB of `db` is at zero."""
+    apps = {"web": 1, "db": 0}
+    for app in apps:
+        cluster.add_workers(2, group=f"{app}-pool", kubelet=pool(app))
+    manifest = listing(
+        *(workload("StatefulSet", app, pod=in_pool(app), replicas=4) for app in apps),
+        *(budget(app, most) for app, most in apps.items()),
+    )
+    groups = [f"{app}-pool" for app in apps]
+    alerts = healed(cluster, "--repair", workers=4, manifest=manifest, pods=8, groups=groups)
+    cluster.regrow("settings", "set", "REGROW_REPAIR_FLAPPING", "yes", "--yes")
+    free, held = (nodes_of(cluster, app)[f"{app}-0"] for app in apps)
+    its_pods = {pod for pod, node in nodes_of(cluster, "web").items() if node == free}
+
+    def boot_id(machine):
+        return objects(cluster, "nodes")[machine]["status"]["nodeInfo"]["bootID"]
+
+    def failures():
+        """Return the count of each machine. The fourth is complete when its repair is due."""
+        records = [one for one in cluster.query("doubt") if "calm_since" not in one]
+        counts = [(int(one.get("failures", {"N": 1})["N"]), one) for one in records]
+        return [count for count, one in counts if count < 4 or "reboot_timeout_s" in one]
+
+    boots = {machine: boot_id(machine) for machine in (free, held)}
+    with removed_pods(cluster) as removed:
+        for count in range(1, 5):
+            cluster.kubectl("annotate", "node", *boots, f"{KUBELET_STOPPED}=yes")
+            until(lambda count=count: failures() == [count] * 2, within_s=300, every_s=1)
+            assert removed() == []
+            cluster.kubectl("annotate", "node", *boots, f"{KUBELET_STOPPED}-")
+            until(lambda: len(ready(cluster, "nodes")) == 4)
+
+        until(lambda: boot_id(free) != boots[free], within_s=400)
+        assert sorted(removed()) == [(pod, EVICTED) for pod in sorted(its_pods)]
+        assert await_alert(alerts, "action-postponed", held).says("default/db")
+        until(lambda: not objects(cluster, "nodes")[free]["spec"].get("unschedulable"), every_s=2)
+        assert len(removed()) == len(its_pods)
+    assert boot_id(held) == boots[held]
+    assert not objects(cluster, "nodes")[held]["spec"].get("unschedulable")
+    assert len(ready(cluster, "pods")) == 8
 
 
 @pytest.mark.skipif("sys.platform != 'linux'", reason="only there can a played host be silent")
