@@ -24,7 +24,9 @@ def test_only_bound_volumes_with_a_node_affinity_are_kept():
     items = [volume("data"), volume("old", "Released"), volume("nfs", nodeAffinity={})]
     with answering(answer_json({"metadata": {}, "items": items})) as server:
         found = edge(server).volumes()
-    assert found == (Volume("db/data", NodeSelector.of_labels({"topology.topolvm.io/node": "web-1"})),)
+    assert found == (
+        Volume("db/data", NodeSelector.of_labels({"topology.topolvm.io/node": "web-1"})),
+    )
 
 
 def test_a_missing_permission_is_no_error_but_a_failure_is():

@@ -72,6 +72,7 @@ READS = {
         "lease_renewals",
         "repair_records",
         "breakers",
+        "may_list_volumes",
     ),
     *("failed_status_checks", "is_refreshing", "history"),
     *("failed_ebs_checks", "own_hooks", "active_alerts", "first_seen"),
