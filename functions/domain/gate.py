@@ -392,7 +392,8 @@ class _Subject:
     def budgets(self) -> _Answer:
         node, budgets = self.asked.node, self.workloads.budgets
         if names := [name for name, nodes in budgets.items() if node and node.name in nodes]:
-            return f"the disruption budget {listed(names)} allows no eviction", "it allows one"
+            reason = f"the disruption budget {listed(names)} allows no eviction"
+            return reason, "that budget allows one"
         return None
 
     @property
@@ -420,7 +421,8 @@ def _claims(claims: set[str]) -> str:
 
 def delete_claim(claim: str) -> str:
     namespace, _, name = claim.partition("/")
-    return command_line("kubectl", "delete", "pvc", name, "--namespace", namespace)
+    # A StatefulSet creates the claim again at once, and kubectl may then wait for ever.
+    return command_line("kubectl", "delete", "pvc", name, "--namespace", namespace, "--wait=false")
 
 
 def _to_go_on(asked: Disruption) -> str:

@@ -75,9 +75,10 @@ def overdue_drain(renewal: Renewal, attempt: Attempt, facts: RenewalFacts) -> Re
     if not machine or not since or is_released or facts.now - since < deadline:
         return None
     reason = f"{machine} is not drained after {duration_text(deadline)}"
+    details = "Regrow has deleted no pod. It uncordons the Node, and the worker stays in service."
     if budgets := rules.exhausted_budgets((machine,), facts):
         reason += f", because {budgets}"
-    details = "Regrow has deleted no pod. It uncordons the Node, and the worker stays in service."
+        details += " Let the PDB allow an eviction, or move its pods yourself."
     return renewal.failed(reason, facts.now, details)
 
 

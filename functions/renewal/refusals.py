@@ -102,4 +102,4 @@ def zone_failure(
 
 
 def _continues(denial: Denial) -> str:
-    return sentence(f"It can be renewed when {denial.continues_when}").rstrip()
+    return sentence(f"The renewal can go on when {denial.continues_when}").rstrip()

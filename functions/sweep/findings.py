@@ -172,7 +172,7 @@ def _flapping_remedy(machine: InstanceId, cluster: ClusterSnapshot, settings: Se
     if group and group.role is Role.CONTROL_PLANE:
         return "Regrow only reports this, because it is a control plane."
     if repair_policy_of(group, settings.policy.repair).repairs_flapping:
-        return "If that goes on, Regrow takes the next repair step, if one is left."
+        return "If that goes on and its status checks pass, Regrow takes any repair step left."
     switch = f"the group's tag {REPAIR_FLAPPING_TAG}" if group else "REGROW_REPAIR_FLAPPING"
     return f"Regrow only reports this, unless you set {switch} to yes."
 

@@ -154,6 +154,8 @@ def plan(preview: Answer) -> str:
         lines += [f"    {line}" for line in named(listed).splitlines()]
         lines.append("")
     lines += [*skipped(preview), "Regrow begins at once, also outside a window."]
+    if any(group["role"] != "control-plane" for group in preview["groups"]):
+        lines.append("It keeps a worker whose pods fit nowhere else, or whose data is only there.")
     return "\n".join([*lines, "It stops at the first failure, and goes on without this terminal."])
 
 

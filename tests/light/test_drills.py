@@ -178,7 +178,6 @@ def test_renew_local_volumes(cluster):
         return {pod for pod, node in homes.items() if node in members}
 
     def delete_claim(pod):
-        # The StatefulSet creates the claim again at once, and kubectl may then wait for ever.
         cluster.kubectl("delete", "pvc", f"data-{pod}", "--wait=false")
 
     assert renew(cluster, WORKERS) == ["stopped"]
@@ -193,7 +192,7 @@ def test_renew_local_volumes(cluster):
     stranded = await_alert(alerts, "volume-stranded")
     assert len(kept()) == 1
     (first,), (second,) = homes.keys() - kept(), kept()
-    assert stranded.says(f"kubectl delete pvc data-{first} --namespace default")
+    assert stranded.says(f"kubectl delete pvc data-{first} --namespace default --wait=false")
 
     delete_claim(first)
     until(lambda: objects(cluster, "pods")[first]["status"]["phase"] == "Running", every_s=1)

@@ -107,7 +107,7 @@ def mark_as_due(
         replaces=not reboot_timeout,
         settings=_settings(facts, policy),
     )
-    reason = f"a repair is due, because {flapping}"
+    reason = f"a repair is due once its kubelet answers, because {flapping}"
     return (RecordUnhealthy(replace(record, flapping=due), reason), Requeue(SOON, reason))
 
 
