@@ -203,9 +203,10 @@ def test_without_the_api_server_nothing_changes_and_the_machine_is_checked_again
 def test_a_sweep_finds_a_dead_worker_without_an_event(account: Account, api_server: Server) -> None:
     victim, other = map(InstanceId, a_group(account.clients))
     account.clients("ec2").terminate_instances(InstanceIds=[victim])
-    api_server.answers[:] = [
-        answer_json({"metadata": {}, "items": [node_json(victim), node_json(other)]})
-    ]
+    nodes = [node_json(victim), node_json(other)]
+    api_server.computes = lambda request: answer_json(
+        {"metadata": {}, "items": nodes if request.path.startswith("/api/v1/nodes") else []}
+    )
     account.invoke("sweep", sample("sweep"))
     (replacement,) = {one.id for one in Ec2Client(account.clients("ec2")).instances("drill")} - {
         victim,

@@ -111,7 +111,7 @@ def test_a_pod_is_read_with_its_controller_its_claims_and_its_patience():
     volume = {"name": "data", "persistentVolumeClaim": {"claimName": "files"}}
     pod = pod_with({"volumes": [volume], "tolerations": [{"key": "k", "tolerationSeconds": 9}]})
     assert (pod.is_replica, pod.claims) == (True, ("shop/files",))
-    assert pod.tolerations == (Toleration("k", "", 9),)
+    assert pod.tolerations == (Toleration("k", "", 9, value=""),)
     assert not pod_with({}, kind="StatefulSet").is_replica
 
 
