@@ -200,13 +200,18 @@ def test_without_the_api_server_nothing_changes_and_the_machine_is_checked_again
     assert account.later_looks() == 1
 
 
+def serve_nodes(api_server: Server, *names: str) -> None:
+    """Answer by the path, because the functions send several reads at once."""
+    objects = {f"/api/v1/nodes/{name}": node_json(name) for name in names}
+    objects["/api/v1/nodes"] = {"metadata": {}, "items": list(objects.values())}
+    empty = {"metadata": {}, "spec": {}, "items": []}
+    api_server.computes = lambda asked: answer_json(objects.get(asked.path.split("?")[0], empty))
+
+
 def test_a_sweep_finds_a_dead_worker_without_an_event(account: Account, api_server: Server) -> None:
     victim, other = map(InstanceId, a_group(account.clients))
     account.clients("ec2").terminate_instances(InstanceIds=[victim])
-    nodes = [node_json(victim), node_json(other)]
-    api_server.computes = lambda request: answer_json(
-        {"metadata": {}, "items": nodes if request.path.startswith("/api/v1/nodes") else []}
-    )
+    serve_nodes(api_server, victim, other)
     account.invoke("sweep", sample("sweep"))
     (replacement,) = {one.id for one in Ec2Client(account.clients("ec2")).instances("drill")} - {
         victim,
@@ -224,13 +229,9 @@ def test_a_drill_terminates_one_worker_of_a_healthy_cluster(
     account: Account, api_server: Server
 ) -> None:
     one, other = sorted(a_group(account.clients))
-    nodes = answer_json({"metadata": {}, "items": [node_json(one), node_json(other)]})
-    lease = answer_json({"metadata": {}, "spec": {}})
-    checks = [nodes, answer_json(node_json(one)), lease]
-    api_server.answers[:] = [*checks, nodes, answer_json({"metadata": {}, "items": []})]
+    serve_nodes(api_server, one, other)
     dry_run = account.invoke("drill", sample("drill-dry-run"))
     assert (dry_run["machine"], dry_run.get("risk")) == (one, None)
-    api_server.answers[:] = checks
     assert account.invoke("drill", sample("drill"))["did"] == "drill"
     described = account.clients("ec2").describe_instances(InstanceIds=[one, other])["Reservations"]
     states = {
