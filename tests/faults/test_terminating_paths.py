@@ -169,7 +169,7 @@ def test_a_new_way_to_end_an_instance_must_join_these_tests(call, callers):
         if isinstance(function, ast.FunctionDef)
         for node in ast.walk(function)
         if isinstance(node, ast.Attribute) and node.attr == call
-        # A field of a renewal's move has the name of a call.
-        if ast.unparse(node) != "move.terminate"
+        # Two fields have the name of a call.
+        if ast.unparse(node) not in ("move.terminate", "record.reboot")
     ]
     assert sorted(found) == sorted(callers)
