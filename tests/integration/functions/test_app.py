@@ -204,7 +204,7 @@ def serve_nodes(api_server: Server, *names: str) -> None:
     """Answer by the path, because the functions send several reads at once."""
     objects = {f"/api/v1/nodes/{name}": node_json(name) for name in names}
     objects["/api/v1/nodes"] = {"metadata": {}, "items": list(objects.values())}
-    empty = {"metadata": {}, "spec": {}, "items": []}
+    empty: dict[str, Any] = {"metadata": {}, "spec": {}, "items": []}
     api_server.computes = lambda asked: answer_json(objects.get(asked.path.split("?")[0], empty))
 
 
