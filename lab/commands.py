@@ -15,9 +15,9 @@ from botocore.exceptions import BotoCoreError, ClientError
 from lab import cluster, plain
 from lab.building.tools import SetupError
 from lab.drills import existing_kinds
-from lab.drills.actions import invoke_drill
 from lab.drills.command import drill
-from lab.drills.existing import ExistingKind
+from lab.drills.existing_clusters.install import ExistingKind
+from lab.drills.helpers.actions import invoke_drill
 from lab.drills.kinds import KINDS, Kind
 from lab.explain import as_text
 from lab.host.probe import UnfitHostError

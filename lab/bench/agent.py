@@ -11,8 +11,8 @@ from kubernetes import client, config
 
 from lab.bench import Say
 from lab.cluster import Cluster, wait_for
-from lab.drills.hanging import await_part, signal_part
-from lab.drills.stolen_token import run_in
+from lab.drills.helpers.process_faults import await_part, signal_part
+from lab.drills.helpers.stolen_token import run_in
 
 REPAIRED_WITHIN_S = 240.0
 REPORTED_WITHIN_S = 600.0

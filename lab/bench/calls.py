@@ -23,16 +23,16 @@ from lab.bench import Say
 from lab.bench.audit import AuditLog
 from lab.bench.counting import CHECKS, IDLE, MARKING, Count, Tally, read_units
 from lab.cluster import Cluster, wait_for
-from lab.drills.actions import (
+from lab.drills.helpers.actions import (
     configured,
     event_rules,
     prepare_workload,
     rules_disabled,
     set_capacity,
 )
-from lab.drills.announcing import interrupt
-from lab.drills.many_nodes import SUBNETS, crowd, instances
-from lab.drills.setup import Groundwork, as_it_is, one_spot_worker, spot_members
+from lab.drills.helpers.aws_notices import interrupt
+from lab.drills.helpers.many_nodes import SUBNETS, crowd, instances
+from lab.drills.helpers.setup import Groundwork, as_it_is, one_spot_worker, spot_members
 from lab.machines.fake_machines import ON_PAPER_TAG
 from lab.network.bridge import answering_for
 from regrow.checks.witness import Witness

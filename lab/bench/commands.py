@@ -8,8 +8,8 @@ import time
 
 from lab.bench import Say
 from lab.cluster import Cluster, wait_for
-from lab.drills.many_nodes import Crowd, crowd
-from lab.drills.terminal import REGROW
+from lab.drills.helpers.many_nodes import Crowd, crowd
+from lab.drills.helpers.terminal import REGROW
 
 MACHINES = 100
 """The fake machines that are added to the cluster's own machines."""

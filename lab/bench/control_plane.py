@@ -14,10 +14,10 @@ from typing import Any
 from lab.bench import Figures, Say
 from lab.bench.measure import medians
 from lab.cluster import Cluster
-from lab.drills.control_plane import lose_one, lose_the_leader
+from lab.drills.control_planes.lost_control_planes import lose_one, lose_the_leader
+from lab.drills.helpers.setup import default_balancing
 from lab.drills.kinds import KINDS, Kind
 from lab.drills.run import run
-from lab.drills.setup import default_balancing
 
 FIGURES = (
     "event_to_member_removed_s",

@@ -15,7 +15,7 @@ from pathlib import Path
 from lab.bench.audit import Asked, AuditLog
 from lab.cloud.access import trail
 from lab.cluster import Cluster
-from lab.drills.invocations import Invocations, read_invocations
+from lab.drills.helpers.invocations import Invocations, read_invocations
 
 IDLE = "idle sweep"
 """The name under which the sweep's counts stand beside those of the cases."""

@@ -16,7 +16,7 @@ from typing import Any
 
 from lab.bench import Say
 from lab.cluster import Cluster
-from lab.drills.writer import api_server_of
+from lab.drills.helpers.api_writer import api_server_of
 from lab.paths import CHECKOUT, WorldError
 from regrow.checks.writer import ApiServer
 

@@ -10,7 +10,7 @@ from pathlib import Path
 
 from lab.building.services import WEB_IMAGE
 from lab.cluster import WORKERS, Cluster, wait_for
-from lab.drills.requests import Request, Requests
+from lab.drills.helpers.service_requests import Request, Requests
 
 SERVICES = {"deployment": "shop", "dns": "kube-dns", "statefulset": "store"}
 _MANIFEST = Path(__file__).with_name("inside.yaml")

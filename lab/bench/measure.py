@@ -10,7 +10,7 @@ from typing import Any
 
 from lab.bench import Figures, Say
 from lab.cluster import Cluster, wait_for
-from lab.drills.actions import invoke_drill, prepare_workload, rules_disabled
+from lab.drills.helpers.actions import invoke_drill, prepare_workload, rules_disabled
 from lab.drills.kinds import KINDS
 from lab.drills.run import run
 from regrow.checks.findings import before_kill, pods_missing

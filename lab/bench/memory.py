@@ -29,8 +29,8 @@ from lab.bench.cold_start import package_of
 from lab.bench.counting import Count
 from lab.bench.replay import ReplayedMachines, Sample, serve
 from lab.cluster import Cluster, wait_for
-from lab.drills import many_nodes as on_paper
-from lab.drills.actions import configured, event_rules, rules_disabled
+from lab.drills.helpers import many_nodes as on_paper
+from lab.drills.helpers.actions import configured, event_rules, rules_disabled
 from lab.machines.fake_nodes import node_of
 
 NODES = 5000

@@ -15,9 +15,9 @@ from lab import plain
 from lab.bench import Figures, Say, request_outage, volume_outage, zone_outage, zone_requests
 from lab.bench.measure import medians
 from lab.cluster import WORKERS, Cluster, wait_for
-from lab.drills.existing import ExistingDrill, install
-from lab.drills.operating import host_dies, host_is_mended
-from lab.drills.unhealthy import forget_tries
+from lab.drills.existing_clusters.install import ExistingDrill, install
+from lab.drills.helpers.host_faults import host_dies, host_is_mended
+from lab.drills.workers.unhealthy import forget_tries
 from lab.progress import Progress
 from regrow.checks.findings import REPLICAS, Before, before_kill, pods_missing
 from regrow.checks.timeline import Timeline

@@ -15,12 +15,12 @@ from lab.bench import Figures, inside
 from lab.bench.measure import medians
 from lab.bench.volume_outage import await_normal_service
 from lab.cluster import WORKERS, Cluster, wait_for
-from lab.drills import served
-from lab.drills.existing import ExistingDrill
-from lab.drills.operating import host_dies, host_is_mended
-from lab.drills.requests import TIMEOUT_S, Requests, sending
-from lab.drills.targets import DEFAULT_CHECKS, SHORT_CHECKS
-from lab.drills.unhealthy import forget_tries
+from lab.drills.existing_clusters.install import ExistingDrill
+from lab.drills.helpers import service
+from lab.drills.helpers.host_faults import host_dies, host_is_mended
+from lab.drills.helpers.service_requests import TIMEOUT_S, Requests, sending
+from lab.drills.helpers.target_groups import DEFAULT_CHECKS, SHORT_CHECKS
+from lab.drills.workers.unhealthy import forget_tries
 from lab.progress import Progress
 from regrow.checks.timeline import Timeline
 
@@ -76,7 +76,7 @@ def take(names: Sequence[str], delays: str, rounds: int) -> Figures:
         drill.timeline.begin()
         inside.start_backends(cluster)
         drill.regrow("install", "--yes")
-        with served.service(cluster):
+        with service.service(cluster):
             return {name: _repeat(drill, name, rounds * _OUTAGES[name].runs) for name in names}
     finally:
         cluster.world.down()
@@ -98,7 +98,7 @@ def _repeat(drill: ExistingDrill, name: str, count: int) -> Figures:
     period_s = max(outage.health_checks["HealthCheckIntervalSeconds"], _LEASE_EVERY_S)
     drill.regrow(*outage.command)
     runs = []
-    with served.load_balancer(cluster, plain.GROUP, outage.health_checks) as (address, targets):
+    with service.load_balancer(cluster, plain.GROUP, outage.health_checks) as (address, targets):
         checked_at_s = time.monotonic()
         # Regrow has long been running when a real host dies. A further sweep would add checks.
         time.sleep(60)
@@ -111,10 +111,10 @@ def _repeat(drill: ExistingDrill, name: str, count: int) -> Figures:
             drill.timeline.note(f"spreading the pods before {victim} dies")
             inside.spread_backends(cluster)
             drill.timeline.note("starting the clients")
-            served.await_healthy(cluster, plain.GROUP, targets)
+            service.await_healthy(cluster, plain.GROUP, targets)
             with (
                 inside.calling(cluster, drill.node_of(other)),
-                sending(address, served.PORT) as sent,
+                sending(address, service.PORT) as sent,
             ):
                 _await_calm(cluster, sent, node)
                 time.sleep(

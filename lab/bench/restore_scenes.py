@@ -15,13 +15,13 @@ from typing import Any
 
 from lab.bench.database import ETCDCTL
 from lab.cluster import Cluster, wait_for
-from lab.drills.actions import invoke_drill
 from lab.drills.context import DrillContext, DrillResult
-from lab.drills.control_plane import kill
-from lab.drills.many_nodes import instances
-from lab.drills.outage import outage, stored_restore
-from lab.drills.restore_setup import await_frequent_snapshot, frequent_snapshot
-from lab.drills.writer import api_server_of
+from lab.drills.control_planes.lost_control_planes import kill
+from lab.drills.helpers.actions import invoke_drill
+from lab.drills.helpers.api_writer import api_server_of
+from lab.drills.helpers.many_nodes import instances
+from lab.drills.helpers.quorum_outage import outage, stored_restore
+from lab.drills.helpers.restore_setup import await_frequent_snapshot, frequent_snapshot
 from lab.paths import WorldError
 from regrow.checks.writer import ApiServer
 

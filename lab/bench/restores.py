@@ -14,8 +14,8 @@ from lab.bench import Figures, Say, restore_scenes
 from lab.bench.database import fill
 from lab.cluster import Cluster
 from lab.drills.context import DrillContext, DrillResult
+from lab.drills.helpers.restore_setup import AS_INIT, await_frequent_snapshot, forget_outages
 from lab.drills.kinds import Kind
-from lab.drills.restore_setup import AS_INIT, await_frequent_snapshot, forget_outages
 from lab.drills.run import run
 from lab.paths import WorldError
 from lab.progress import Progress

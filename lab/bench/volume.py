@@ -16,8 +16,8 @@ from lab.bench.measure import medians
 from lab.cluster import Cluster, wait_for, wait_until_ready
 from lab.drills.kinds import KINDS
 from lab.drills.run import run
-from lab.drills.volume import lose_a_volumes_machine
-from lab.drills.volume_unhealed import Unhealed, delete_the_node_first, without_regrow
+from lab.drills.workers.volume import lose_a_volumes_machine
+from lab.drills.workers.volume_without_regrow import Unhealed, delete_the_node_first, without_regrow
 from lab.paths import WorldError
 from lab.progress import Progress
 from regrow.checks.witness import Witness

@@ -13,12 +13,12 @@ from lab.bench.cloud_controller import cloud_controller
 from lab.bench.measure import medians
 from lab.building.modules import CLOUD_CONTROLLER, build_storage_driver, compiled
 from lab.cluster import Cluster, wait_for
-from lab.drills.actions import await_whole, configured, prepare_workload
-from lab.drills.operating import host_dies
-from lab.drills.unhealthy import forget_tries
-from lab.drills.volume import judge_lines
-from lab.drills.volume_setup import Ledger, ledger, storage_driver, writer_of
-from lab.drills.volume_unhealed import regrow_away
+from lab.drills.helpers.actions import await_whole, configured, prepare_workload
+from lab.drills.helpers.host_faults import host_dies
+from lab.drills.helpers.volume_setup import Ledger, ledger, storage_driver, writer_of
+from lab.drills.workers.unhealthy import forget_tries
+from lab.drills.workers.volume import judge_lines
+from lab.drills.workers.volume_without_regrow import regrow_away
 from lab.paths import CHECKOUT, WorldError
 from lab.progress import Progress
 from regrow.checks.findings import before_kill, pods_missing

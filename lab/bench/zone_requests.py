@@ -15,14 +15,15 @@ from lab.bench.measure import medians
 from lab.bench.request_outage import await_quiet
 from lab.bench.restores import cluster_as_init
 from lab.cluster import Cluster, wait_for
-from lab.drills import served, zones
-from lab.drills.actions import event_rules, rules_disabled
 from lab.drills.context import DrillContext, DrillResult
-from lab.drills.control_plane import control_planes
+from lab.drills.control_planes.lost_control_planes import control_planes
+from lab.drills.helpers import service
+from lab.drills.helpers.actions import event_rules, rules_disabled
+from lab.drills.helpers.service_requests import sending
+from lab.drills.helpers.target_groups import SHORT_CHECKS
 from lab.drills.kinds import Kind
-from lab.drills.requests import sending
 from lab.drills.run import run
-from lab.drills.targets import SHORT_CHECKS
+from lab.drills.zones import zone_outage
 from lab.paths import WorldError
 from lab.progress import Progress
 
@@ -91,17 +92,17 @@ def _darken(drill: DrillContext) -> DrillResult:
     cluster, settled_at_s = drill.cluster, time.monotonic() + 70
     with (
         control_planes(drill, check_every_s=10.0) as planes,
-        served.service(cluster),
-        served.load_balancer(cluster, cluster.worker_group, SHORT_CHECKS) as (address, _),
+        service.service(cluster),
+        service.load_balancer(cluster, cluster.worker_group, SHORT_CHECKS) as (address, _),
     ):
         _give_each_worker_two_pods(cluster)
         # By then, the checks of the last sweep have ended, or those of the first have begun.
         drill.wait(settled_at_s - time.monotonic())
-        with sending(address, served.PORT) as requests:
+        with sending(address, service.PORT) as requests:
             drill.wait(3)
             if requests.failed:
                 raise WorldError(f"The Service was not whole: {requests.finding().seen}.")
-            with zones.darkness(drill, planes.etcd.states[-1].leader_name) as outage:
+            with zone_outage.darkness(drill, planes.etcd.states[-1].leader_name) as outage:
                 lasted = await_quiet(lambda: {"failing_s": requests}, since=outage.began_at)
                 figures = {"failed": len(requests.failed), **lasted}
                 periods = Counter(

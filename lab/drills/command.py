@@ -14,11 +14,11 @@ from lab.building.modules import PATCHED_ETCD, build_storage_driver, compiled
 from lab.building.services import build_with_services
 from lab.cluster import Cluster
 from lab.drills import existing_kinds
-from lab.drills.existing import ExistingKind, play_drill
+from lab.drills.existing_clusters.install import ExistingKind, play_drill
+from lab.drills.installing.upgrade_regrow import RELEASED
 from lab.drills.kinds import KINDS, Kind
 from lab.drills.records import RECORDS
 from lab.drills.run import run
-from lab.drills.upgrading import RELEASED
 from lab.paths import CHECKOUT, WorldError
 from lab.progress import Progress
 from lab.versions import ETCD_VARIABLE, UPGRADED_FROM, UPGRADED_TO, VARIABLE, chosen, chosen_etcd
@@ -171,7 +171,7 @@ def summary(record: dict[str, Any], path: Path) -> list[str]:
 
     They have each promise, the milestones, the result and the path of the page with all details.
 
-    - `record` is the result of `run.run` or of `existing.play_drill`.
+    - `record` is the result of `run.run` or of `install.play_drill`.
     - `path` is the file with the page.
     """
     name = record["drill"]

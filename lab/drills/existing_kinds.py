@@ -4,26 +4,35 @@ from __future__ import annotations
 
 from functools import partial
 
-from lab.drills import cluster_file, trial
-from lab.drills.ecr import pull_from_ecr
-from lab.drills.existing import ExistingKind, heal_and_remove, reuse_the_address
-from lab.drills.from_nothing import create_use_and_destroy, empty_account
-from lab.drills.observing import observe_only
-from lab.drills.options import change_options
-from lab.drills.own_certificates import renew_when_allowed
-from lab.drills.own_cluster import one_control_plane, play_scenes, three_control_planes
-from lab.drills.own_control_planes import lose_control_planes
-from lab.drills.own_expired_token import refresh_three, renew_the_only_one, save_the_last_voter
-from lab.drills.own_no_survivor import rebuild_by_hand
-from lab.drills.own_quorum_lost import lose_the_quorum
-from lab.drills.own_stale_survivor import restore_beside_a_newer_snapshot
-from lab.drills.own_terminating import restore_on_a_terminating_survivor
-from lab.drills.pod_roles import give_roles, world_for_pod_roles
-from lab.drills.real_boot import account_with_debian, create_and_strain
-from lab.drills.recipes import account_for_recipes, use_the_recipes
-from lab.drills.renewing_installed import renew_after_installing
-from lab.drills.securing import secure_the_joins
-from lab.drills.terraform import cluster_with_opentofu, install_with_opentofu
+from lab.drills.existing_clusters.install import ExistingKind, heal_and_remove, reuse_the_address
+from lab.drills.existing_clusters.observe import observe_only
+from lab.drills.existing_clusters.own_certificates import renew_when_allowed
+from lab.drills.existing_clusters.own_cluster import (
+    one_control_plane,
+    play_scenes,
+    three_control_planes,
+)
+from lab.drills.existing_clusters.own_control_planes import lose_control_planes
+from lab.drills.existing_clusters.own_expired_token import (
+    refresh_three,
+    renew_the_only_one,
+    save_the_last_voter,
+)
+from lab.drills.existing_clusters.own_no_survivor import rebuild_by_hand
+from lab.drills.existing_clusters.own_quorum_lost import lose_the_quorum
+from lab.drills.existing_clusters.own_stale_survivor import restore_beside_a_newer_snapshot
+from lab.drills.existing_clusters.own_terminating import restore_on_a_terminating_survivor
+from lab.drills.existing_clusters.secure_joins import secure_the_joins
+from lab.drills.existing_clusters.terraform import cluster_with_opentofu, install_with_opentofu
+from lab.drills.helpers import cluster_file
+from lab.drills.installing import trial
+from lab.drills.installing.ecr import pull_from_ecr
+from lab.drills.installing.from_nothing import create_use_and_destroy, empty_account
+from lab.drills.installing.options import change_options
+from lab.drills.installing.pod_roles import give_roles, world_for_pod_roles
+from lab.drills.installing.real_boot import account_with_debian, create_and_strain
+from lab.drills.installing.recipes import account_for_recipes, use_the_recipes
+from lab.drills.renewals.installed_cluster import renew_after_installing
 
 KINDS = {
     kind.name: kind

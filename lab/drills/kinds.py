@@ -7,51 +7,58 @@ from dataclasses import dataclass
 from functools import partial
 
 from lab.cluster import CONTROL_PLANES, WORKERS, ZONES
-from lab.drills import (
-    bad_snapshots,
-    expiring,
-    false_alarms,
-    member_dead,
-    renewing,
-    restoring,
-    wrong_marks,
-    zones,
-)
-from lab.drills.by_hand import restore_by_hand
-from lab.drills.condition import report_a_condition
 from lab.drills.context import DrillContext, DrillResult
-from lab.drills.control_plane import let_two_go, lose_one, lose_the_leader, lose_two_at_once
-from lab.drills.control_plane_joins import keep_a_voter_from_its_node, kill_the_joining
-from lab.drills.etcd_full import fill_etcd
-from lab.drills.evidence import fail_two_workers
-from lab.drills.foreign import meet_a_stranger
-from lab.drills.going_back import go_back
-from lab.drills.hostile_join import join_as_another
-from lab.drills.interrupting import advise_to_leave, lose_a_spot_worker
-from lab.drills.leaving import drain_for_long, drain_past_a_budget, scale_in
-from lab.drills.losing import lose_a_worker, lose_a_worker_unheard
-from lab.drills.maintaining import plan_maintenance
-from lab.drills.never_joining import launch_what_never_joins
-from lab.drills.quorum_lost import lose_the_quorum
-from lab.drills.rehearsing import rehearse
-from lab.drills.renewing_control_planes import renew_control_planes
-from lab.drills.requests import counted
-from lab.drills.restore_setup import AS_INIT, JOURNALS, SHORT_WAIT, SNAPSHOT, SURVIVOR, with_lines
-from lab.drills.setup import (
+from lab.drills.control_planes import certificates, member_dead
+from lab.drills.control_planes.etcd_full import fill_etcd
+from lab.drills.control_planes.failed_joins import keep_a_voter_from_its_node, kill_the_joining
+from lab.drills.control_planes.lost_control_planes import (
+    let_two_go,
+    lose_one,
+    lose_the_leader,
+    lose_two_at_once,
+)
+from lab.drills.drains.maintenance import plan_maintenance
+from lab.drills.drains.scale_in import drain_for_long, drain_past_a_budget, scale_in
+from lab.drills.drains.spot import advise_to_leave, lose_a_spot_worker
+from lab.drills.drains.spot_storm import interrupt_many
+from lab.drills.helpers.restore_setup import (
+    AS_INIT,
+    JOURNALS,
+    SHORT_WAIT,
+    SNAPSHOT,
+    SURVIVOR,
+    with_lines,
+)
+from lab.drills.helpers.service_requests import counted
+from lab.drills.helpers.setup import (
     Groundwork,
     as_it_is,
     one_more_worker,
     one_spot_worker,
     two_more_workers,
 )
-from lab.drills.silent_host import cut_off_and_return, lose_a_silent_host
-from lab.drills.stopping import stop_and_start
-from lab.drills.storm import interrupt_many
-from lab.drills.unhealthy import cut_off_a_worker, freeze_a_kubelet, lose_a_host
-from lab.drills.upgrading import upgrade, upgrade_released_cluster
-from lab.drills.upgrading_kubernetes import upgrade_kubernetes
-from lab.drills.volume import lose_a_volumes_machine
-from lab.drills.wrong_marks import marking, unmarked
+from lab.drills.installing.upgrade_kubernetes import upgrade_kubernetes
+from lab.drills.installing.upgrade_regrow import upgrade, upgrade_released_cluster
+from lab.drills.joins.foreign_machine import meet_a_stranger
+from lab.drills.joins.hostile_join import join_as_another
+from lab.drills.joins.never_joins import launch_what_never_joins
+from lab.drills.renewals import worker_renewal
+from lab.drills.renewals.control_plane_renewal import renew_control_planes
+from lab.drills.restores import automatic_restore, bad_snapshots
+from lab.drills.restores.by_hand import restore_by_hand
+from lab.drills.restores.go_back import go_back
+from lab.drills.restores.quorum_lost import lose_the_quorum
+from lab.drills.restores.rehearsal import rehearse
+from lab.drills.workers import false_alarms, wrong_pod_marks
+from lab.drills.workers.evidence import fail_two_workers
+from lab.drills.workers.node_condition import report_a_condition
+from lab.drills.workers.silent_host import cut_off_and_return, lose_a_silent_host
+from lab.drills.workers.stopped import stop_and_start
+from lab.drills.workers.terminated import lose_a_worker, lose_a_worker_unheard
+from lab.drills.workers.unhealthy import cut_off_a_worker, freeze_a_kubelet, lose_a_host
+from lab.drills.workers.volume import lose_a_volumes_machine
+from lab.drills.workers.wrong_pod_marks import marking, unmarked
+from lab.drills.zones import zone_outage
 from lab.versions import UPGRADED_FROM, UPGRADED_TO
 
 
@@ -285,22 +292,22 @@ _ALL = (
         "blink",
         "a worker is cut off for three seconds, five times, and then its kubelet restarts",
         f"{_NO_HARM}, and marks no pod as not Ready",
-        unmarked(wrong_marks.blink),
+        unmarked(wrong_pod_marks.blink),
         marking(),
     ),
     Kind(
         "wrong-mark",
         "a worker is cut off for twelve seconds",
         f"{_NO_HARM}; it marks only a Deployment's pods, and they are Ready again within 15 s",
-        wrong_marks.cut_off_for_a_moment,
-        marking(wrong_marks.with_a_stateful_set),
+        wrong_pod_marks.cut_off_for_a_moment,
+        marking(wrong_pod_marks.with_a_stateful_set),
     ),
     Kind(
         "mark-left",
         "a worker is cut off, and returns when the functions have marked its pods and gone offline",
         "its kubelet alone makes all pods Ready again within 15 s",
-        wrong_marks.lose_regrow_after_a_mark,
-        marking(wrong_marks.with_a_stateful_set),
+        wrong_pod_marks.lose_regrow_after_a_mark,
+        marking(wrong_pod_marks.with_a_stateful_set),
     ),
     Kind(
         "frozen",
@@ -343,33 +350,33 @@ _ALL = (
         "the workers get a new image, and the operator runs `regrow renew`",
         "each new worker is Ready before an old one is drained, most pods move once, and no "
         "request to a Service fails",
-        counted(renewing.renew_workers),
+        counted(worker_renewal.renew_workers),
         services=True,
     ),
     Kind(
         "renew-never-joins",
         "the workers are renewed to an image that never joins",
         "Regrow stops after one launch and sends one alert, and no old worker is lost",
-        renewing.renew_to_a_broken_image,
+        worker_renewal.renew_to_a_broken_image,
     ),
     Kind(
         "renew-blocked",
         "a disruption budget blocks a renewal before its start and after its first launch, and "
         "the operator stops it",
         "`regrow status` names the budget, and no pod moves",
-        renewing.renew_against_a_budget,
+        worker_renewal.renew_against_a_budget,
     ),
     Kind(
         "renew-window",
         "the workers' maintenance window closes during the first drain, and opens again",
         "the drain finishes, no other begins, and the next window renews only the other workers",
-        renewing.renew_in_two_windows,
+        worker_renewal.renew_in_two_windows,
     ),
     Kind(
         "renew-worker-dies",
         "an old worker is killed during a renewal",
         "Regrow cleans up after it, its pods start elsewhere, and the renewal finishes",
-        renewing.lose_a_worker_while_renewing,
+        worker_renewal.lose_a_worker_while_renewing,
     ),
     Kind(
         "renew-control-planes",
@@ -385,7 +392,7 @@ _ALL = (
         "control planes with the released image have certificates that last ten minutes",
         "the cluster outlives two lifetimes, runs a new Deployment after each, loses no confirmed "
         "write, and still lets a control plane join",
-        expiring.outlive_certificates,
+        certificates.outlive_certificates,
         workers=1,
         released_image=True,
     ),
@@ -393,7 +400,7 @@ _ALL = (
         "certificates-expired",
         "all certificates but the authorities expire while Regrow is paused",
         "`regrow certificates --recover` brings the cluster back, with all its data",
-        expiring.let_certificates_expire,
+        certificates.let_certificates_expire,
         released_image=True,
     ),
     Kind(
@@ -508,7 +515,7 @@ _ALL = (
         "hosts-return",
         "the hosts of two of three control planes die, and then the host of a single one",
         "Regrow starts the instances on other hosts, and no confirmed write is lost",
-        restoring.let_hosts_return,
+        automatic_restore.let_hosts_return,
         with_lines(*SURVIVOR),
         control_planes=3,
         workers=1,
@@ -518,7 +525,7 @@ _ALL = (
         "only the first of three control planes survives, and then once more with a reboot",
         "Regrow restores etcd from the survivor, first by itself and then by `regrow restore`; the "
         "cluster id changes, and every write that the survivor had applied remains",
-        restoring.restore_from_the_first,
+        automatic_restore.restore_from_the_first,
         with_lines(*SURVIVOR),
         control_planes=3,
         workers=1,
@@ -528,7 +535,7 @@ _ALL = (
         "all three control planes are killed at once",
         "Regrow restores the newest snapshot on a new machine, and only the writes after the "
         "reported revision are lost",
-        restoring.lose_all,
+        automatic_restore.lose_all,
         with_lines(*SNAPSHOT),
         alerts=("etcd-quorum-lost", "restore-planned", "restore-finished"),
         control_planes=3,
@@ -597,27 +604,30 @@ _ALL = (
         workers=1,
     ),
     _InThreeZones(
-        "zone-dark", "the zone of etcd's leader loses its network", _SURVIVES, zones.lose_a_zone
+        "zone-dark",
+        "the zone of etcd's leader loses its network",
+        _SURVIVES,
+        zone_outage.lose_a_zone,
     ),
     _InThreeZones(
         "zone-half-dark",
         "the same, but one of its three machines stays well",
         _SURVIVES,
-        partial(zones.lose_a_zone, spared=1),
+        partial(zone_outage.lose_a_zone, spared=1),
         workers=6,
     ),
     _InThreeZones(
         "zone-returns",
         "the zone of etcd's leader loses its network, and gets it back",
         f"{_SURVIVES}; afterwards the old workers serve again",
-        partial(zones.lose_a_zone, returns=True),
+        partial(zone_outage.lose_a_zone, returns=True),
         ends_world=False,
     ),
     _InThreeZones(
         "zone-hosts-stay-dead",
         "a dark zone returns without its control plane and one of its two workers",
         "within 30 minutes etcd has three voters again, and no zonal shift is left",
-        zones.lose_two_hosts_with_a_zone,
+        zone_outage.lose_two_hosts_with_a_zone,
         workers=6,
         services=False,
     ),
@@ -625,7 +635,7 @@ _ALL = (
         "zone-dark-alone",
         "the drill zone-dark, while Regrow is paused",
         "Kubernetes alone moves the pods too, but later",
-        zones.lose_a_zone_alone,
+        zone_outage.lose_a_zone_alone,
     ),
 )
 KINDS = {kind.name: kind for kind in _ALL}

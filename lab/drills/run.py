@@ -16,10 +16,10 @@ from datetime import UTC, datetime
 from typing import Any
 
 from lab.cluster import Cluster, wait_for
-from lab.drills.actions import invoke_drill, prepare_workload
 from lab.drills.context import DrillContext
-from lab.drills.denials import AwsLog, judge_denials
-from lab.drills.joining import judge_joining, see_joining
+from lab.drills.helpers.actions import invoke_drill, prepare_workload
+from lab.drills.helpers.denials import AwsLog, judge_denials
+from lab.drills.helpers.join_checks import judge_joining, see_joining
 from lab.drills.kinds import Kind
 from lab.explain import as_text
 from lab.paths import WorldError

@@ -11,7 +11,7 @@ from collections.abc import Callable, Mapping
 from dataclasses import asdict, dataclass
 from typing import Any
 
-from lab.drills.denials import judge_denials
+from lab.drills.helpers.denials import judge_denials
 from lab.light.cluster import LightCluster
 from regrow.checks.alerts import Subscriber
 from regrow.checks.context import Observation

@@ -6,7 +6,7 @@ import json
 
 from kubernetes import client
 
-from lab.drills.stolen_token import connection
+from lab.drills.helpers.stolen_token import connection
 from tests.e2e.scene import Scene, settings_of
 
 

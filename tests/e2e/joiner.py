@@ -14,8 +14,8 @@ from botocore.exceptions import ClientError
 from kubernetes import client
 
 from lab.cluster import wait_for
-from lab.drills.actions import set_capacity
-from lab.drills.stolen_token import (
+from lab.drills.helpers.actions import set_capacity
+from lab.drills.helpers.stolen_token import (
     aws_as,
     bundle_name,
     bundle_of,

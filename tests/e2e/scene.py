@@ -18,8 +18,8 @@ from urllib3.exceptions import HTTPError
 from functions.domain.requests import ALL_LEASES, ReconcileRequest
 from functions.domain.resources import InstanceId
 from lab.cluster import COMES_WITHIN_S, Cluster, wait_for
-from lab.drills.actions import WORKLOAD, invoke_drill
-from lab.drills.joining import see_joins
+from lab.drills.helpers.actions import WORKLOAD, invoke_drill
+from lab.drills.helpers.join_checks import see_joins
 from lab.paths import CHECKOUT, WorldError
 from regrow.checks.alerts import Subscriber
 from regrow.checks.findings import REPLICAS, WORKLOAD_APP

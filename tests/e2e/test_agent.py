@@ -9,8 +9,8 @@ import pytest
 
 from infra.node.agent.metrics import limits
 from lab.cluster import wait_for
-from lab.drills.hanging import await_part, signal_part
-from lab.drills.stolen_token import run_in
+from lab.drills.helpers.process_faults import await_part, signal_part
+from lab.drills.helpers.stolen_token import run_in
 from tests.e2e.scene import Scene
 
 MENDED_WITHIN_S = 180.0

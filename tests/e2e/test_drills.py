@@ -8,8 +8,8 @@ from __future__ import annotations
 
 import pytest
 
-from lab.drills.never_joining import JOIN_DEADLINE_S
-from lab.drills.setup import spot_members
+from lab.drills.helpers.setup import spot_members
+from lab.drills.joins.never_joins import JOIN_DEADLINE_S
 from tests.e2e.drilling import COMES, DIES, assert_in_order, drill
 from tests.e2e.scene import Scene, settings_of
 

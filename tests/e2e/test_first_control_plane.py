@@ -14,7 +14,7 @@ import pytest
 
 from lab import cluster as local_cluster
 from lab.cluster import Cluster, wait_for
-from lab.drills.stolen_token import run_in
+from lab.drills.helpers.stolen_token import run_in
 from lab.progress import Progress
 from tests.e2e.scene import Scene
 

@@ -34,11 +34,14 @@ from functions.clients.kubernetes_api import Credentials
 from functions.errors import ConflictError
 from functions.join.certificate_decision import MOST_KEYS
 from lab.cluster import wait_for
-from lab.drills.csrs import client_csr, dns, ip, key_info, serving_csr
-from lab.drills.hostile_requests import for_the_identity_of, in_another_form, to_serve_as_another
-from lab.drills.joining import see_tokens
-from lab.drills.never_joining import faulty_user_data
-from lab.drills.stolen_token import (
+from lab.drills.helpers.csrs import client_csr, dns, ip, key_info, serving_csr
+from lab.drills.helpers.hostile_csrs import (
+    for_the_identity_of,
+    in_another_form,
+    to_serve_as_another,
+)
+from lab.drills.helpers.join_checks import see_tokens
+from lab.drills.helpers.stolen_token import (
     CLIENT_SIGNER,
     CLIENT_USAGES,
     SERVING_SIGNER,
@@ -48,6 +51,7 @@ from lab.drills.stolen_token import (
     with_new_token,
     with_token,
 )
+from lab.drills.joins.never_joins import faulty_user_data
 from tests.e2e.identities import published
 from tests.e2e.joiner import (
     Joiner,

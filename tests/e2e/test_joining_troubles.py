@@ -19,7 +19,7 @@ import pytest
 from lab.cloud.access import trail
 from lab.cloud.functions.faults import kill_function
 from lab.cluster import wait_for
-from lab.drills.joining import see_bundles, see_joins, see_tokens
+from lab.drills.helpers.join_checks import see_bundles, see_joins, see_tokens
 from lab.linux.cgroups import Cgroup
 from tests.e2e.freezing import frozen
 from tests.e2e.joiner import Joiner, launched, pending, secret_of, without_sweeps, word_on

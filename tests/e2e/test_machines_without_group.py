@@ -10,7 +10,7 @@ from typing import Any
 import pytest
 
 from lab.cluster import wait_for
-from lab.drills.joining import see_joins
+from lab.drills.helpers.join_checks import see_joins
 from lab.paths import WorldError
 from tests.e2e.journal import Journal
 from tests.e2e.scene import Scene, is_ready

@@ -17,8 +17,8 @@ from cryptography.x509.oid import NameOID
 from kubernetes import client
 
 from lab.cluster import wait_for
-from lab.drills.csrs import client_csr, dns, serving_csr
-from lab.drills.stolen_token import connection, is_known
+from lab.drills.helpers.csrs import client_csr, dns, serving_csr
+from lab.drills.helpers.stolen_token import connection, is_known
 from regrow.deploy.cluster_roles import apply_roles
 from tests.e2e.identities import identity, published
 from tests.e2e.scene import Scene

@@ -7,7 +7,7 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 
 from lab.cluster import create, describe, wait_for
-from lab.drills.blocked_drain import BUDGET, held_pod
+from lab.drills.helpers.blocked_drain import BUDGET, held_pod
 from lab.progress import Progress
 from tests.e2e.scene import Scene, settings_of
 

@@ -11,8 +11,8 @@ from contextlib import contextmanager
 import pytest
 
 from lab.cluster import Cluster, wait_for
-from lab.drills.volume import judge_lines
-from lab.drills.volume_setup import CONTROLLER, ledger, storage_driver, writer_of
+from lab.drills.helpers.volume_setup import CONTROLLER, ledger, storage_driver, writer_of
+from lab.drills.workers.volume import judge_lines
 from lab.paths import WorldError
 from tests.e2e.drilling import COMES, DIES, assert_in_order, drill
 from tests.e2e.scene import Scene

@@ -7,8 +7,8 @@ from __future__ import annotations
 
 import pytest
 
-from lab.drills.volume import judge_lines
-from lab.drills.volume_unhealed import delete_the_node_first
+from lab.drills.workers.volume import judge_lines
+from lab.drills.workers.volume_without_regrow import delete_the_node_first
 from tests.e2e.scene import Scene
 
 AT_LEAST_S = 330.0

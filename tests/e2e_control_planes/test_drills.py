@@ -10,11 +10,11 @@ from typing import Any
 import pytest
 
 from lab.cluster import Cluster, wait_for
+from lab.drills.helpers.stolen_token import run_in
+from lab.drills.helpers.target_groups import api_targets
 from lab.drills.kinds import KINDS
 from lab.drills.run import run
-from lab.drills.stolen_token import run_in
-from lab.drills.targets import api_targets
-from lab.drills.unhealthy import policy
+from lab.drills.workers.unhealthy import policy
 from tests.e2e.killer import BACK_AFTER_S, killing
 from tests.e2e.scene import Scene, scene_of
 

@@ -13,8 +13,8 @@ import pytest
 from functions.errors import ConfigurationError, ConflictError, RegrowError, RetryableError
 from functions.join.certificate_decision import MOST_KEYS
 from functions.join.certificate_request import CertificateRequest
-from lab.drills.csrs import a_key, certificate, client_csr, dns, key_info, serving_csr
-from lab.drills.csrs import fingerprint as certificate_hash
+from lab.drills.helpers.csrs import a_key, certificate, client_csr, dns, key_info, serving_csr
+from lab.drills.helpers.csrs import fingerprint as certificate_hash
 from tests.model.builders import ONE, THREE, TWO, member
 from tests.model.world import Crash
 from tests.unit.functions.join.approve.cluster import (

@@ -10,7 +10,7 @@ from contextlib import contextmanager
 import boto3
 from botocore.exceptions import ClientError
 
-from lab.drills.recipes import blocks
+from lab.drills.installing.recipes import blocks
 from lab.light.api import Api, ApiError
 from lab.light.autoscaler import Autoscaler
 from regrow.cluster.file.autoscaler_tags import tag_changes, wanted_tags

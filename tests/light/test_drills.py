@@ -5,7 +5,7 @@ import time
 
 import pytest
 
-from lab.drills.operating import host_is_mended, network_fails, order
+from lab.drills.helpers.host_faults import host_is_mended, network_fails, order
 from lab.light.cluster import WORKERS, user_data
 from lab.light.machines import KUBELET_STOPPED
 from lab.light.volumes import ZONE

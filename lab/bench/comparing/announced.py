@@ -16,9 +16,9 @@ from datetime import datetime
 from lab.bench.comparing.contenders import Turns
 from lab.bench.comparing.rows import Contender
 from lab.cluster import Cluster, wait_for
-from lab.drills.announcing import NOTICE, interrupt
-from lab.drills.many_nodes import NAMESPACE, Crowd
-from lab.drills.storm import MACHINES, Storm, percentile
+from lab.drills.drains.spot_storm import MACHINES, Storm, percentile
+from lab.drills.helpers.aws_notices import NOTICE, interrupt
+from lab.drills.helpers.many_nodes import NAMESPACE, Crowd
 from lab.paths import WorldError
 from regrow.checks.news import TERMINATE_ACTION, WARNING, machines_of
 from regrow.checks.timeline import Tail

@@ -17,9 +17,9 @@ from uuid import uuid4
 from lab.bench.comparing.rows import Contender
 from lab.bench.comparing.termination_handler import termination_handler
 from lab.cluster import Cluster, create_again, wait_for
-from lab.drills.actions import all_rules
-from lab.drills.many_nodes import NAMESPACE, Crowd, crowd
-from lab.drills.storm import PODS_EACH, SPOT, recorded
+from lab.drills.drains.spot_storm import PODS_EACH, SPOT, recorded
+from lab.drills.helpers.actions import all_rules
+from lab.drills.helpers.many_nodes import NAMESPACE, Crowd, crowd
 from lab.paths import CHECKOUT
 from lab.progress import Progress
 

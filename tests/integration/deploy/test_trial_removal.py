@@ -9,7 +9,7 @@ import jmespath
 import pytest
 from botocore.exceptions import ClientError
 
-from lab.drills import inventory
+from lab.drills.helpers import inventory
 from regrow.aws import trial_names
 from regrow.aws.account_rules import AccountRules
 from regrow.aws.quotas import quota_checks

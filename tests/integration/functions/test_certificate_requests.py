@@ -15,7 +15,7 @@ from functions.clients.kubernetes_api import Credentials
 from functions.domain.facts import Absent
 from functions.errors import ConflictError, RetryableError
 from functions.join.certificate_request import CertificateRequest
-from lab.drills.csrs import client_csr
+from lab.drills.helpers.csrs import client_csr
 from tests.integration.functions.answering import Answer, Request, Server, answer_json, answering
 from tests.integration.functions.kubernetes_objects import node_json, not_found, status
 from tests.model.builders import NOW, ONE

@@ -24,7 +24,7 @@ from functions.join.bundle import ApiServer
 from functions.join.certificate_request import CertificateRequest
 from functions.join.mint_ports import MintPorts
 from functions.settings import Settings
-from lab.drills.csrs import client_csr
+from lab.drills.helpers.csrs import client_csr
 from tests.integration.functions.surroundings import IMAGE, Clients, a_table
 from tests.model.builders import ENVIRONMENT
 

@@ -19,7 +19,7 @@ from infra.node.base.signing import Credentials
 from infra.node.etcd_data.etcd_members import Etcd
 from infra.node.etcd_data.snapshots import Snapshots, verified
 from lab.building import build
-from lab.drills.run_book import blocks
+from lab.drills.helpers.runbook import blocks
 from lab.progress import Progress
 from lab.versions import ETCD, chosen_etcd
 from tests.integration.node.etcd_members import RESTORES, Members, etcd_members, write_pki

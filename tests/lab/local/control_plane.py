@@ -12,7 +12,7 @@ from pathlib import Path
 
 from kubernetes import client
 
-from lab.drills.stolen_token import connection
+from lab.drills.helpers.stolen_token import connection
 from lab.light.servers import Ports, Servers
 
 CONTROLLERS = (

@@ -39,9 +39,21 @@ from infra.node.base.function_credentials import FUNCTION_GROUPS
 from infra.node.configuration import Bundle, discovery_kubeconfig
 from infra.node.joining.init_cluster import MANIFESTS
 from lab.building import build
-from lab.drills.csrs import CN, O, block, client_csr, der, dns, ip, pair, rdn, serving_csr, spec
-from lab.drills.hostile_requests import for_the_identity_of, in_another_form
-from lab.drills.stolen_token import (
+from lab.drills.helpers.csrs import (
+    CN,
+    O,
+    block,
+    client_csr,
+    der,
+    dns,
+    ip,
+    pair,
+    rdn,
+    serving_csr,
+    spec,
+)
+from lab.drills.helpers.hostile_csrs import for_the_identity_of, in_another_form
+from lab.drills.helpers.stolen_token import (
     CLIENT_SIGNER,
     CLIENT_USAGES,
     SERVING_SIGNER,

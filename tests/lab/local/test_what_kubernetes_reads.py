@@ -33,7 +33,7 @@ from functions.join.pkcs10 import (
 from lab.building import toolchain
 from lab.building.compiling import Target, compile_target
 from lab.building.modules import SOURCES
-from lab.drills.csrs import a_key, block, client_csr, dns, ip, serving_csr, signed, spec
+from lab.drills.helpers.csrs import a_key, block, client_csr, dns, ip, serving_csr, signed, spec
 from lab.progress import Progress
 from tests.model.builders import ONE
 from tests.unit.functions.join.approve.client_requests import CONVICTING, DENIED, EVIL

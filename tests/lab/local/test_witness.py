@@ -13,8 +13,8 @@ from typing import Any
 import pytest
 
 from lab.cluster import wait_for
-from lab.drills.csrs import client_csr
-from lab.drills.joining import CLIENT_SIGNER
+from lab.drills.helpers.csrs import client_csr
+from lab.drills.helpers.join_checks import CLIENT_SIGNER
 from regrow.checks.witness import (
     EVICTED_BY,
     EXCLUDED,

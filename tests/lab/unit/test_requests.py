@@ -8,7 +8,7 @@ from http.server import BaseHTTPRequestHandler, HTTPServer
 import pytest
 
 from lab.cluster import wait_for
-from lab.drills.requests import Requests, sending
+from lab.drills.helpers.service_requests import Requests, sending
 
 
 @contextmanager

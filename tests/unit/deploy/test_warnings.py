@@ -10,7 +10,7 @@ import boto3
 import pytest
 from botocore.stub import Stubber
 
-from lab.drills.recipes import blocks
+from lab.drills.installing.recipes import blocks
 from regrow.cluster.add_ons.manifests import has_ebs_volumes, load
 from regrow.cluster.create.checking import Checked
 from regrow.cluster.create.warnings import ebs_key_warnings, warnings_about

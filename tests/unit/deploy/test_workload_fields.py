@@ -11,7 +11,7 @@ from joserfc import jwk
 
 from infra.node.base.machine import Options
 from infra.node.joining.options import pack, unpack
-from lab.drills.recipes import blocks
+from lab.drills.installing.recipes import blocks
 from regrow.aws.account_rules import AccountRules
 from regrow.basics.errors import DeploymentError
 from regrow.cluster.file import first_file

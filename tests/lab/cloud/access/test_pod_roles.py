@@ -7,7 +7,7 @@ import pytest
 from joserfc import jwt
 
 from lab.cloud import quotas
-from lab.drills.recipes import blocks
+from lab.drills.installing.recipes import blocks
 from regrow.aws import image_features
 from regrow.aws.stack import outputs, standing
 from regrow.basics.errors import DeploymentError

@@ -17,7 +17,7 @@ from functions.domain.resources import Instance, InstanceId, InstanceState
 from functions.join.token_decision import _metadata_problem
 from functions.sweep.group_setup import hook_finding
 from functions.sweep.stuck import _by_force
-from lab.drills.run_book import blocks
+from lab.drills.helpers.runbook import blocks
 from lab.paths import CHECKOUT
 from regrow.aws.template_files import SNAPSHOTS
 from regrow.deploy.alert_targets import unconfirmed

@@ -9,7 +9,7 @@ from typing import Any
 import pytest
 
 from lab.cluster import Cluster
-from lab.drills.actions import configured, invoke
+from lab.drills.helpers.actions import configured, invoke
 from lab.paths import WorldError, WorldPaths
 from lab.worlds.world import World
 from tests.lab.cloud.functions.local_aws import LocalAws

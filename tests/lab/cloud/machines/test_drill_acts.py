@@ -10,20 +10,20 @@ from typing import Any
 import pytest
 
 from lab.cluster import Cluster
-from lab.drills.actions import protected, set_capacity
-from lab.drills.announcing import spot_workers
-from lab.drills.blocked_drain import hook_timeout
-from lab.drills.foreign import foreign_group
-from lab.drills.joining import see_bundles
-from lab.drills.never_joining import (
+from lab.drills.helpers.actions import protected, set_capacity
+from lab.drills.helpers.aws_notices import spot_workers
+from lab.drills.helpers.blocked_drain import hook_timeout
+from lab.drills.helpers.join_checks import see_bundles
+from lab.drills.helpers.setup import spot_members
+from lab.drills.helpers.target_groups import target_group
+from lab.drills.joins.foreign_machine import foreign_group
+from lab.drills.joins.never_joins import (
     SUSPENDED_UNTIL,
     WRONG_PATH,
     faulty_user_data,
     resume,
 )
-from lab.drills.setup import spot_members
-from lab.drills.stopping import not_replaced
-from lab.drills.targets import target_group
+from lab.drills.workers.stopped import not_replaced
 from lab.paths import WorldPaths
 from lab.worlds.world import World
 from tests.lab.cloud.machines.fleet import Fleet

@@ -12,7 +12,12 @@ import pytest
 
 from lab.cloud.delays import Delays
 from lab.cluster import Cluster
-from lab.drills.operating import host_dies, host_ends_slowly, host_is_mended, network_fails
+from lab.drills.helpers.host_faults import (
+    host_dies,
+    host_ends_slowly,
+    host_is_mended,
+    network_fails,
+)
 from lab.paths import WorldError, WorldPaths
 from lab.worlds.world import World
 from tests.lab.cloud.machines.fleet import checks

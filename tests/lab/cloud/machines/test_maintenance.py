@@ -13,7 +13,7 @@ from typing import Any
 import pytest
 
 from lab.cluster import Cluster
-from lab.drills import announcing
+from lab.drills.helpers import aws_notices
 from lab.paths import WorldError, WorldPaths
 from lab.worlds.world import World
 from tests.lab.cloud.machines.rig import QUICK, Aws, Session, eventually
@@ -44,7 +44,7 @@ def test_an_event_for_two_machines_lists_both_and_is_reported_once(
     aws: Aws, cluster: Cluster
 ) -> None:
     first, second, other = aws.run(), aws.run(), aws.run()
-    name = announcing.schedule(cluster, [first, second], "instance-reboot", TOMORROW)
+    name = aws_notices.schedule(cluster, [first, second], "instance-reboot", TOMORROW)
     events = listed(aws)
     assert (events[first][0]["Code"], events[first][0]["NotBefore"]) == (
         "instance-reboot",
@@ -66,13 +66,13 @@ def test_an_event_for_two_machines_lists_both_and_is_reported_once(
 
 
 @pytest.mark.parametrize(
-    ("end", "word"), [(announcing.cancel, "Canceled"), (announcing.complete, "Completed")]
+    ("end", "word"), [(aws_notices.cancel, "Canceled"), (aws_notices.complete, "Completed")]
 )
 def test_a_finished_event_is_marked_as_such_and_reported_again(
     aws: Aws, cluster: Cluster, end: Any, word: str
 ) -> None:
     first, second = aws.run(), aws.run()
-    end(cluster, announcing.schedule(cluster, [first, second], "instance-stop", TOMORROW))
+    end(cluster, aws_notices.schedule(cluster, [first, second], "instance-stop", TOMORROW))
     assert [event[0]["Description"].startswith(f"[{word}]") for event in listed(aws).values()] == [
         True,
         True,
@@ -88,15 +88,15 @@ def test_machines_are_found_by_the_code_of_their_event_page_by_page(
     aws: Aws, cluster: Cluster
 ) -> None:
     machines = [aws.run() for _ in range(7)]
-    announcing.schedule(cluster, machines[:6], "instance-stop", TOMORROW)
-    announcing.schedule(cluster, machines[6:], "system-reboot", TOMORROW)
+    aws_notices.schedule(cluster, machines[:6], "instance-stop", TOMORROW)
+    aws_notices.schedule(cluster, machines[6:], "system-reboot", TOMORROW)
     filters = [{"Name": "event.code", "Values": ["instance-stop", "instance-retirement"]}]
     assert set(listed(aws, Filters=filters, PaginationConfig={"PageSize": 5})) == set(machines[:6])
 
 
 def test_stopped_machines_are_listed_only_on_request(aws: Aws, cluster: Cluster) -> None:
     machine = aws.run()
-    announcing.schedule(cluster, [machine], "system-maintenance", TOMORROW)
+    aws_notices.schedule(cluster, [machine], "system-maintenance", TOMORROW)
     aws.client("ec2").stop_instances(InstanceIds=[machine])
     eventually(lambda: aws.state(machine) == "stopped")
     assert machine not in listed(aws)
@@ -105,7 +105,7 @@ def test_stopped_machines_are_listed_only_on_request(aws: Aws, cluster: Cluster)
 
 def test_a_scheduled_reboot_reboots_the_machine_on_time(aws: Aws, cluster: Cluster) -> None:
     machine = aws.run()
-    announcing.schedule(cluster, [machine], "instance-reboot", soon())
+    aws_notices.schedule(cluster, [machine], "instance-reboot", soon())
     eventually(lambda: ("reboot", machine, QUICK.reboot_grace_s) in aws.machines.calls)
     eventually(lambda: listed(aws)[machine][0]["Description"].startswith("[Completed]"))
     assert aws.state(machine) == "running"
@@ -116,7 +116,7 @@ def test_a_scheduled_stop_shuts_the_machine_down_on_time(
     aws: Aws, cluster: Cluster, code: str
 ) -> None:
     machine = aws.run()
-    announcing.schedule(cluster, [machine], code, soon())
+    aws_notices.schedule(cluster, [machine], code, soon())
     eventually(lambda: aws.state(machine) == "stopped")
     assert ("shutdown", machine) in [call[:2] for call in aws.machines.calls]
 
@@ -124,8 +124,8 @@ def test_a_scheduled_stop_shuts_the_machine_down_on_time(
 def test_a_cancelled_event_has_no_effect(aws: Aws, cluster: Cluster) -> None:
     cancelled, kept = aws.run(), aws.run()
     at = datetime.now(UTC) + timedelta(seconds=5)
-    announcing.cancel(cluster, announcing.schedule(cluster, [cancelled], "instance-stop", at))
-    announcing.schedule(cluster, [kept], "instance-stop", at)
+    aws_notices.cancel(cluster, aws_notices.schedule(cluster, [cancelled], "instance-stop", at))
+    aws_notices.schedule(cluster, [kept], "instance-stop", at)
     eventually(lambda: aws.state(kept) == "stopped")
     assert aws.state(cancelled) == "running"
 
@@ -138,7 +138,7 @@ def test_an_event_that_ec2_would_not_schedule_is_refused(aws: Aws, cluster: Clus
         (["i-0123456789abcdef0"], "instance-stop"),
     ):
         with pytest.raises(WorldError, match="EC2 refuses"):
-            announcing.schedule(cluster, instances, code, TOMORROW)
+            aws_notices.schedule(cluster, instances, code, TOMORROW)
     assert not aws.events_of(HEALTH)
 
 

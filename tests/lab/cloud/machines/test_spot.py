@@ -13,7 +13,7 @@ import pytest
 
 from lab.cloud.delays import AWS, INSTANT, Delays
 from lab.cluster import Cluster
-from lab.drills import announcing
+from lab.drills.helpers import aws_notices
 from lab.paths import WorldError, WorldPaths
 from lab.worlds.world import World
 from tests.lab.cloud.machines.fleet import Fleet
@@ -110,7 +110,7 @@ def test_a_spot_instance_gets_a_rebalance_notice_a_warning_and_a_shutdown(
     aws: Aws, cluster: Cluster
 ) -> None:
     instance_id = spot(aws)
-    announcing.interrupt(cluster, [instance_id])
+    aws_notices.interrupt(cluster, [instance_id])
     kinds = [
         event["detail-type"] for event in aws.events if event["detail-type"] in (REBALANCE, WARNING)
     ]
@@ -138,7 +138,7 @@ def test_a_spot_instance_gets_a_rebalance_notice_a_warning_and_a_shutdown(
 )
 def test_with_more_time_the_rebalance_notice_comes_first(aws: Aws, cluster: Cluster) -> None:
     instance_id = spot(aws)
-    announcing.interrupt(cluster, [instance_id], before=timedelta(minutes=15))
+    aws_notices.interrupt(cluster, [instance_id], before=timedelta(minutes=15))
     assert aws.events_of(REBALANCE, instance_id)
     never(lambda: aws.events_of(WARNING))
     assert code(aws, instance_id) == "fulfilled"
@@ -151,7 +151,7 @@ def test_an_instance_with_the_interruption_behavior_stop_can_start_again(
     aws: Aws, cluster: Cluster, behavior: str
 ) -> None:
     instance_id = spot(aws, InstanceInterruptionBehavior=behavior, SpotInstanceType="persistent")
-    announcing.interrupt(cluster, [instance_id])
+    aws_notices.interrupt(cluster, [instance_id])
     assert aws.events_of(WARNING)[0]["detail"]["instance-action"] == behavior
     eventually(lambda: aws.state(instance_id) == "stopped")
     assert (code(aws, instance_id), request_of(aws, instance_id)["State"]) == (
@@ -169,7 +169,7 @@ def test_a_stopped_interruption_is_found_by_its_status_code(aws: Aws, cluster: C
         spot(aws, InstanceInterruptionBehavior="stop", SpotInstanceType="persistent"),
         spot(aws),
     )
-    announcing.interrupt(cluster, [marked])
+    aws_notices.interrupt(cluster, [marked])
     filters = [{"Name": "status-code", "Values": ["marked-for-stop-by-experiment"]}]
     pages = (
         aws.client("ec2").get_paginator("describe_spot_instance_requests").paginate(Filters=filters)
@@ -186,7 +186,7 @@ def test_a_machine_can_read_the_time_of_its_interruption(aws: Aws, cluster: Clus
     machine = tree.instance_at(aws.instance(instance_id)["PrivateIpAddress"])
     assert machine is not None
     assert tree.get(machine, "latest/meta-data/spot/instance-action") is None
-    announcing.interrupt(cluster, [instance_id])
+    aws_notices.interrupt(cluster, [instance_id])
     told = json.loads(str(tree.get(machine, "latest/meta-data/spot/instance-action")))
     assert told["action"] == "terminate"
     assert tree.get(machine, "latest/meta-data/spot/termination-time") == told["time"]
@@ -203,7 +203,7 @@ def test_fifty_are_interrupted_at_once(aws: Aws, cluster: Cluster) -> None:
     instances = [instance["InstanceId"] for instance in ran["Instances"]]
     eventually(lambda: aws.machines.running() >= set(instances))
     eventually(lambda: len(aws.events_of(STATE)) >= 100)
-    assert len(announcing.interrupt(cluster, instances)) == 1
+    assert len(aws_notices.interrupt(cluster, instances)) == 1
     assert {event["detail"]["instance-id"] for event in aws.events_of(WARNING)} == set(instances)
     eventually(lambda: not aws.machines.running())
 
@@ -224,11 +224,11 @@ def test_a_group_replaces_an_interrupted_instance_only_after_its_end(
         LaunchTemplate={"LaunchTemplateName": "workers", "Version": "1"},
         VPCZoneIdentifier=",".join(aws.subnets),
     )
-    with announcing.spot_workers(cluster):
+    with aws_notices.spot_workers(cluster):
         fleet.scale(1)
         taken = fleet.wait_in_service(1)[0]["InstanceId"]
     assert fleet.group()["LaunchTemplate"]["Version"] == "1"
-    announcing.interrupt(cluster, [taken])
+    aws_notices.interrupt(cluster, [taken])
     assert fleet.ids() == {taken}
     eventually(lambda: taken not in fleet.ids())
     (replacement,) = fleet.wait_in_service(1)
@@ -238,7 +238,7 @@ def test_a_group_replaces_an_interrupted_instance_only_after_its_end(
 def test_on_demand_instances_cannot_be_interrupted(aws: Aws, cluster: Cluster) -> None:
     instances: Sequence[str] = [spot(aws), aws.run()]
     with pytest.raises(WorldError, match=f"not Spot instances: {instances[1]}"):
-        announcing.interrupt(cluster, instances)
+        aws_notices.interrupt(cluster, instances)
     assert not aws.events_of(WARNING)
 
 
@@ -260,7 +260,7 @@ def test_without_the_right_to_interrupt_an_experiment_has_no_effect(aws: Aws) ->
         },
         actions={
             "take": {
-                "actionId": announcing.INTERRUPT,
+                "actionId": aws_notices.INTERRUPT,
                 "parameters": {"durationBeforeInterruption": "PT2M"},
                 "targets": {"SpotInstances": "it"},
             }
@@ -288,7 +288,7 @@ def test_two_minutes_of_warning_are_the_same_with_every_preset(preset: Delays) -
 
 def test_a_repeated_request_with_the_same_token_keeps_the_interruption(aws, cluster):
     first = spot(aws, ClientToken="once")
-    announcing.interrupt(cluster, [first])
+    aws_notices.interrupt(cluster, [first])
     eventually(lambda: aws.state(first) == "terminated")
     market = {"MarketType": "spot", "SpotOptions": {"SpotInstanceType": "one-time"}}
     image = {"ImageId": "ami-0abcdef1234567890", "MinCount": 1, "MaxCount": 1}
@@ -302,7 +302,7 @@ def test_a_repeated_request_with_the_same_token_keeps_the_interruption(aws, clus
 @time_to_look
 def test_an_instance_that_was_started_again_is_not_ended_by_its_old_warning(aws, cluster):
     instance_id = spot(aws, SpotInstanceType="persistent", InstanceInterruptionBehavior="stop")
-    announcing.interrupt(cluster, [instance_id])
+    aws_notices.interrupt(cluster, [instance_id])
     aws.client("ec2").stop_instances(InstanceIds=[instance_id])
     eventually(lambda: aws.state(instance_id) == "stopped")
     aws.client("ec2").start_instances(InstanceIds=[instance_id])

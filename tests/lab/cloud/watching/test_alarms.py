@@ -23,7 +23,7 @@ from infra.node.base.machine import Image, Machine
 from infra.node.base.metadata import Identity
 from lab.cloud import metrics
 from lab.cloud.watching.evaluation import LOOKS_FURTHER_BACK, State
-from lab.drills.csrs import client_csr
+from lab.drills.helpers.csrs import client_csr
 from regrow.deploy.monitoring.limits import MACHINES_REPORT_EACH_MIN, Limit, read_limits
 from regrow.deploy.monitoring.template import alarm_name
 from tests.lab.cloud.watching.watched import Watched

@@ -5,7 +5,7 @@ from __future__ import annotations
 from datetime import UTC, datetime
 from typing import Any
 
-from lab.drills import announcing, operating
+from lab.drills.helpers import aws_notices, host_faults
 from tests.lab.cloud.worlds.conftest import Site
 from tests.lab.local.worlds.light import eventually
 
@@ -65,7 +65,7 @@ def test_a_rebooted_machine_stays_in_the_state_running_and_boots_again(site: Sit
 
 def test_an_interrupted_spot_machine_shuts_down_in_order_and_can_return(site: Site) -> None:
     machine = site.run(GOODBYE, InstanceMarketOptions=HIBERNATING)
-    site.inside(announcing.interrupt, site.cluster, [machine])
+    site.inside(aws_notices.interrupt, site.cluster, [machine])
     site.until(machine, "stopped")
     assert said(site, machine) == "goodbye\n"
     site.ec2("start_instances", InstanceIds=[machine])
@@ -76,7 +76,7 @@ def test_an_interrupted_spot_machine_shuts_down_in_order_and_can_return(site: Si
 def test_scheduled_maintenance_reboots_the_machines_on_time(site: Site) -> None:
     machines = [site.run(GOODBYE), site.run(GOODBYE)]
     first = [boot_id(site, machine) for machine in machines]
-    site.inside(announcing.schedule, site.cluster, machines, "instance-reboot", datetime.now(UTC))
+    site.inside(aws_notices.schedule, site.cluster, machines, "instance-reboot", datetime.now(UTC))
     eventually(
         lambda: all("run at an earlier boot" in site.log(machine) for machine in machines),
         within_s=180,
@@ -94,7 +94,7 @@ def test_a_machine_on_a_dead_host_ends_at_once_and_leaves_nothing_after_terminat
     site: Site,
 ) -> None:
     machine = site.run(GOODBYE)
-    site.inside(operating.host_dies, site.cluster, machine)
+    site.inside(host_faults.host_dies, site.cluster, machine)
     assert not site.place(machine).pid.exists()
     assert said(site, machine) == ""
     eventually(lambda: status(site, machine) == ("impaired", "impaired"))
@@ -106,7 +106,7 @@ def test_a_machine_on_a_dead_host_ends_at_once_and_leaves_nothing_after_terminat
 
 def test_a_machine_on_a_dead_host_starts_on_another_host_with_its_disk(site: Site) -> None:
     machine = site.run(GOODBYE)
-    site.inside(operating.host_dies, site.cluster, machine)
+    site.inside(host_faults.host_dies, site.cluster, machine)
     site.ec2("stop_instances", InstanceIds=[machine], Force=True, SkipOsShutdown=True)
     site.until(machine, "stopped")
     site.ec2("start_instances", InstanceIds=[machine])
@@ -121,12 +121,12 @@ def test_a_machine_without_network_keeps_running_and_a_reboot_does_not_restore_i
 ) -> None:
     machine = site.run(GOODBYE)
     first = boot_id(site, machine)
-    site.inside(operating.network_fails, site.cluster, machine)
+    site.inside(host_faults.network_fails, site.cluster, machine)
     eventually(lambda: status(site, machine) == ("ok", "impaired"))
     assert boot_id(site, machine) == first
     site.ec2("reboot_instances", InstanceIds=[machine])
     eventually(lambda: site.log(machine).count("ready for cloud-init") == 2, within_s=180)
     assert boot_id(site, machine) != first
     assert status(site, machine) == ("ok", "impaired")
-    site.inside(operating.host_is_mended, site.cluster, machine)
+    site.inside(host_faults.host_is_mended, site.cluster, machine)
     eventually(lambda: status(site, machine) == ("ok", "ok"))

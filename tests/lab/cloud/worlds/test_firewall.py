@@ -9,7 +9,7 @@ from uuid import uuid4
 
 import pytest
 
-from lab.drills import operating
+from lab.drills.helpers import host_faults
 from lab.network import firewall
 from lab.network.plan import KUBELET_PORT, VPC
 from tests.lab.cloud.functions.local_aws import zipped
@@ -107,7 +107,7 @@ def test_the_kubelets_port_is_silent_unless_both_security_groups_allow_it(pair: 
     eventually(lambda: pair.connect() == SILENT)
 
 
-@pytest.mark.parametrize("fault", [operating.host_dies, operating.network_fails])
+@pytest.mark.parametrize("fault", [host_faults.host_dies, host_faults.network_fails])
 def test_a_dead_or_cut_host_is_silent_and_gives_no_error(
     pair: Pair, fault: Callable[..., None]
 ) -> None:

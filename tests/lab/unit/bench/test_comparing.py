@@ -14,7 +14,7 @@ from lab.bench.comparing.contenders import in_turns
 from lab.bench.comparing.rows import ROWS, Contender, misses, summary
 from lab.bench.comparing.trials import TRIALS
 from lab.bench.publish import files
-from lab.drills.storm import Storm
+from lab.drills.drains.spot_storm import Storm
 from lab.paths import CHECKOUT
 
 

@@ -22,7 +22,7 @@ from lab.bench.counting import Called, Tally, read_units, write_units
 from lab.bench.month import DOCS
 from lab.bench.publish import files
 from lab.bench.stored import load
-from lab.drills.invocations import Invocations
+from lab.drills.helpers.invocations import Invocations
 from lab.paths import CHECKOUT
 from regrow.deploy.monitoring.limits import read_limits
 

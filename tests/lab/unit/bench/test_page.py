@@ -8,7 +8,7 @@ from lab.bench.audit import Asked, read, with_audit
 from lab.bench.counting import Called, Tally, metrics_in, to_kubernetes
 from lab.bench.month import figures, misses, page
 from lab.bench.stored import load
-from lab.drills.invocations import Invocations
+from lab.drills.helpers.invocations import Invocations
 
 SWEEP = Tally(
     Counter({Called("sweep", "AWS", "dynamodb:Query"): 3}),

@@ -5,7 +5,7 @@ import tomllib
 from click.testing import CliRunner
 
 from lab.bench.restores import ROWS, misses
-from lab.drills.restore_setup import AS_INIT
+from lab.drills.helpers.restore_setup import AS_INIT
 from regrow.commands.init import init
 
 

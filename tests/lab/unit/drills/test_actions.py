@@ -5,7 +5,7 @@ import json
 
 import pytest
 
-from lab.drills.actions import ATTEMPTS, invoke_drill
+from lab.drills.helpers.actions import ATTEMPTS, invoke_drill
 from lab.paths import WorldError
 
 TIMED_OUT = {"errorType": "RetryableError", "errorMessage": "Kubernetes list Nodes: timed out"}

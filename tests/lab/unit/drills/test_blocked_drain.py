@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from lab.drills.blocked_drain import judge_named
+from lab.drills.helpers.blocked_drain import judge_named
 
 POD = "held-6d9f7c5b8-x2x4q"
 SAID = (

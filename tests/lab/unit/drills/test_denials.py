@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from lab.drills.denials import AwsLog, judge_denials
+from lab.drills.helpers.denials import AwsLog, judge_denials
 
 ROLE = "arn:aws:sts::123456789012:assumed-role/regrow-drill-worker"
 PARAMETER = "arn:aws:ssm:us-east-1:123456789012:parameter/regrow/drill/join"

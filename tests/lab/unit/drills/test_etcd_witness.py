@@ -10,7 +10,7 @@ from itertools import pairwise
 
 import pytest
 
-from lab.drills.etcd_witness import changes, gone_at, judge_course, judge_voters
+from lab.drills.helpers.etcd_witness import changes, gone_at, judge_course, judge_voters
 from regrow.checks.etcd import EtcdState, SeenMember, judge_etcd, read_state
 from regrow.checks.witness import SeenNode
 

@@ -7,7 +7,7 @@ from datetime import UTC, datetime
 
 import pytest
 
-from lab.drills.false_alarms import Harm
+from lab.drills.workers.false_alarms import Harm
 from regrow.checks.witness import Change, SeenNode, SeenPod
 
 NOW = datetime(2026, 1, 1, tzinfo=UTC)

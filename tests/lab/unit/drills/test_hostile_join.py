@@ -7,14 +7,14 @@ from typing import Any
 
 import pytest
 
-from lab.drills.hostile_join import (
+from lab.drills.helpers.hostile_csrs import for_the_identity_of, in_another_form
+from lab.drills.joins.hostile_join import (
     FinalState,
     RequestResults,
     decision_on,
     judge_final_state,
     judge_requests,
 )
-from lab.drills.hostile_requests import for_the_identity_of, in_another_form
 from regrow.checks.findings import Finding
 from regrow.checks.witness import SeenRequest, node_in_subject
 

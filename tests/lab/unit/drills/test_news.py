@@ -9,7 +9,7 @@ from datetime import UTC, datetime, timedelta
 from pathlib import Path
 from typing import Any
 
-from lab.drills.joining import APPROVED_BY_REGROW, CLIENT_SIGNER
+from lab.drills.helpers.join_checks import APPROVED_BY_REGROW, CLIENT_SIGNER
 from regrow.checks.findings import Before
 from regrow.checks.news import (
     ADVICE,

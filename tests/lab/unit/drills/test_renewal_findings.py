@@ -7,7 +7,7 @@ from datetime import UTC, datetime
 
 import pytest
 
-from lab.drills.renewal_findings import Course, judge_leader_last, judge_nothing_left
+from lab.drills.renewals.findings import Course, judge_leader_last, judge_nothing_left
 from regrow.checks.etcd import EtcdState, SeenMember
 from regrow.checks.witness import Change, SeenNode, SeenPod
 

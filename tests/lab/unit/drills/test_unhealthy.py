@@ -11,7 +11,7 @@ from typing import Any
 
 import pytest
 
-from lab.drills.unhealthy import (
+from lab.drills.workers.unhealthy import (
     REBOOT,
     REPAIR_STEPS,
     REPLACE,

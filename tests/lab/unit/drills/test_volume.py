@@ -6,8 +6,8 @@ from datetime import UTC, datetime
 
 import pytest
 
-from lab.drills.volume import VolumeMoves, judge_lines, judge_order, silence_s
-from lab.drills.volume_setup import VOLUME, Line
+from lab.drills.helpers.volume_setup import VOLUME, Line
+from lab.drills.workers.volume import VolumeMoves, judge_lines, judge_order, silence_s
 from regrow.checks.findings import Before, Finding
 from regrow.checks.timeline import Timeline
 from regrow.checks.witness import Change, SeenAttachment, SeenNode

@@ -9,8 +9,8 @@ from cryptography.hazmat.primitives.asymmetric import ec, ed25519
 
 from functions.domain.join_records import TOKEN_GROUPS
 from functions.domain.resources import InstanceState, Role
-from lab.drills import csrs
-from lab.drills.csrs import (
+from lab.drills.helpers import csrs
+from lab.drills.helpers.csrs import (
     BMP,
     CN,
     OU,

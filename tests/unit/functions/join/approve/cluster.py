@@ -31,7 +31,7 @@ from functions.errors import ConflictError
 from functions.join.approve import handle
 from functions.join.approve_ports import ApprovePorts
 from functions.join.certificate_request import CertificateRequest
-from lab.drills.csrs import client_csr, dns, ip, serving_csr
+from lab.drills.helpers.csrs import client_csr, dns, ip, serving_csr
 from tests.model.builders import CLUSTER, NOW, ONE, TWO, WORKERS, group, instance, member
 
 ADDRESS, PRIVATE_NAME = "10.77.1.1", "ip-10-77-1-1.ec2.internal"

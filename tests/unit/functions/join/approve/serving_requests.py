@@ -8,8 +8,8 @@ from typing import Any
 
 from functions.domain.join_records import JoinState
 from functions.domain.resources import InstanceState
-from lab.drills import csrs
-from lab.drills.csrs import (
+from lab.drills.helpers import csrs
+from lab.drills.helpers.csrs import (
     MS_EXTENSIONS,
     attribute,
     block,

@@ -8,7 +8,7 @@ import pytest
 
 from functions.errors import PermanentError, RetryableError
 from functions.join.approve import MAX_REQUESTS_PER_INSTANCE, handle
-from lab.drills.csrs import a_key, client_csr, dns, serving_csr
+from lab.drills.helpers.csrs import a_key, client_csr, dns, serving_csr
 from tests.model.builders import CLUSTER, NOW, ONE, TWO, member
 from tests.unit.functions.join.approve.cluster import (
     Call,

@@ -15,8 +15,8 @@ import pytest
 from functions.domain.join_records import JoinState
 from functions.domain.resources import Role
 from functions.errors import ConfigurationError, RetryableError
-from lab.drills import csrs
-from lab.drills.csrs import (
+from lab.drills.helpers import csrs
+from lab.drills.helpers.csrs import (
     a_key,
     client_csr,
 )

@@ -16,7 +16,7 @@ from hypothesis import strategies as st
 from functions.domain.join_records import CLIENT_SIGNER, Approval
 from functions.errors import RetryableError
 from functions.join.certificate_request import CertificateRequest
-from lab.drills.csrs import (
+from lab.drills.helpers.csrs import (
     CLIENT,
     ISSUED_AT,
     SERVER,

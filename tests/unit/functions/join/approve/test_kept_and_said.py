@@ -12,7 +12,7 @@ from functions.domain.join_records import JoinState
 from functions.errors import PermanentError, RetryableError
 from functions.join.approve import APPROVAL_KEPT, handle
 from functions.join.pkcs10 import ParsedRequest, read_serving_request
-from lab.drills.csrs import SERVER, certificate, client_csr, dns, ip, serving_csr
+from lab.drills.helpers.csrs import SERVER, certificate, client_csr, dns, ip, serving_csr
 from tests.model.builders import CLUSTER, NOW, ONE, TWO
 from tests.unit.functions.join.approve.cluster import (
     ADDRESS,

@@ -20,7 +20,7 @@ from functions.join.pkcs10 import (
     read_client_request,
     read_serving_request,
 )
-from lab.drills.csrs import (
+from lab.drills.helpers.csrs import (
     a_key,
     block,
     client_csr,

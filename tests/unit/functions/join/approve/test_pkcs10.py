@@ -19,7 +19,19 @@ from functions.join.pkcs10 import (
     read_client_request,
     read_serving_request,
 )
-from lab.drills.csrs import CN, O, block, client_csr, der, dns, pair, rdn, serving_csr, spec, tlv
+from lab.drills.helpers.csrs import (
+    CN,
+    O,
+    block,
+    client_csr,
+    der,
+    dns,
+    pair,
+    rdn,
+    serving_csr,
+    spec,
+    tlv,
+)
 from tests.model.builders import ONE
 
 NODES, OWN = pair(O, "system:nodes"), pair(CN, f"system:node:{ONE}")

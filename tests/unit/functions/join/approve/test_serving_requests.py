@@ -11,7 +11,7 @@ import pytest
 from functions.domain.facts import InstanceRecord
 from functions.domain.resources import JOINS_TAG, InstanceId, InstanceState, Node, Role
 from functions.errors import ConfigurationError, RetryableError
-from lab.drills.csrs import (
+from lab.drills.helpers.csrs import (
     a_key,
     dns,
     ip,

@@ -1,0 +1,1 @@
+"""Drills on clusters that plain kubeadm has made."""

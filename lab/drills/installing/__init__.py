@@ -1,0 +1,1 @@
+"""Drills that create, configure and upgrade a cluster, or upgrade Regrow."""

@@ -1,0 +1,1 @@
+"""Drills in which a machine fails to join, or must not join."""

@@ -1,0 +1,1 @@
+"""Drills of `regrow renew`."""

@@ -1,0 +1,1 @@
+"""Drills in which etcd loses its quorum and is restored."""

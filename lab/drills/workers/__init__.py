@@ -1,0 +1,1 @@
+"""Drills in which a worker dies, hangs or only seems to."""

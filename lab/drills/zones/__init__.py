@@ -1,0 +1,1 @@
+"""Drills of a zone outage."""
