@@ -107,7 +107,7 @@ SETS: dict[str, tuple[Sequence[str], Sequence[str]]] = {
     "ending": (("domain/ending.py",), ("domain/test_ending.py",)),
     "etcd": (("domain/etcd.py",), ("domain/test_etcd_ties.py", "test_sweep.py")),
     "tokens": (("join/token_decision.py",), ("join/mint",)),
-    "silent_hosts": (("domain/silent_hosts.py",), ("tests/faults/test_silent_host.py",)),
+    "silent_hosts": (("domain/silent_hosts.py",), ("tests/faults/workers/test_silent_host.py",)),
     "restore": (
         (
             "control_planes/restore/restore_decision.py",

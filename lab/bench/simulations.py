@@ -12,8 +12,8 @@ from collections.abc import Callable, Sequence
 from typing import Any, ParamSpec
 
 from lab.bench import Figures, Say
-from tests.faults.bursts import spot_is_interrupted, zone_is_terminated
-from tests.faults.simulations import (
+from tests.faults.helpers.bursts import spot_is_interrupted, zone_is_terminated
+from tests.faults.helpers.simulations import (
     events_dropped,
     flapping,
     never_joins,

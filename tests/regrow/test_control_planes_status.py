@@ -10,8 +10,8 @@ import pytest
 from functions.domain.policy import Mode, Protection
 from functions.domain.resources import JOINS_TAG, MODE_TAG, InstanceId
 from functions.settings import Settings
-from tests.faults.protected import HEAL, Protected
-from tests.faults.restores import THIRD
+from tests.faults.helpers.protected import HEAL, Protected
+from tests.faults.helpers.restores import THIRD
 from tests.integration.functions.answering import Server
 from tests.model.builders import SETTINGS, WORKERS, group
 from tests.model.world import World

@@ -5,7 +5,7 @@ from dataclasses import replace
 
 import pytest
 
-from tests.faults.unhealthy_workers import Faulty
+from tests.faults.helpers.unhealthy_workers import Faulty
 from tests.integration.functions.answering import Answer, answer_json, answering
 from tests.model.builders import ONE, SETTINGS, TWO
 from tests.regrow.installed import run, serve

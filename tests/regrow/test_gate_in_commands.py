@@ -7,7 +7,7 @@ import pytest
 
 from functions.admin.commands import handle, handle_reading
 from functions.errors import RetryableError
-from tests.faults.unhealthy_workers import GPU, Faulty
+from tests.faults.helpers.unhealthy_workers import GPU, Faulty
 from tests.model.builders import NOW, ONE, SETTINGS, WORKERS, machine
 from tests.model.fakes import desk_of
 from tests.model.worlds import a_cluster

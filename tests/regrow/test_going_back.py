@@ -9,8 +9,8 @@ import pytest
 from moto import mock_aws
 
 from functions.domain.outdated import Launch, Launches
-from tests.faults.renewals import IMAGE, NEW, OLD
-from tests.faults.restores import ASK, FIRST, running
+from tests.faults.helpers.renewals import IMAGE, NEW, OLD
+from tests.faults.helpers.restores import ASK, FIRST, running
 from tests.model.worlds import CONTROL_PLANES
 from tests.regrow.installed import run, serve
 

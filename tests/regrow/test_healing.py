@@ -20,7 +20,7 @@ from regrow.existing.stopping import (
     restore_machines,
 )
 from regrow.installation import Account, Installation
-from tests.faults.driving import run_for
+from tests.faults.helpers.driving import run_for
 from tests.integration.functions.answering import Answer, answer_json
 from tests.model.builders import ONE, TARGET_GROUP, TWO, WORKERS, fenced
 from tests.model.fakes import outside_of

@@ -23,7 +23,7 @@ from functions.errors import RetryableError
 from regrow.texts.case_page import case_page
 from regrow.texts.history_text import history
 from regrow.texts.page import render
-from tests.faults.driving import run_for
+from tests.faults.helpers.driving import run_for
 from tests.integration.functions.answering import Answer, answer_json
 from tests.model.builders import NOW, ONE, SETTINGS, THREE, TWO, WORKERS, machine
 from tests.model.fakes import desk_of

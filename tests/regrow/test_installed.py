@@ -18,7 +18,7 @@ from functions.domain.policy import Mode
 from functions.errors import RetryableError
 from functions.reconcile.plan import Step
 from regrow.texts import machine_text, words
-from tests.faults.driving import run_for
+from tests.faults.helpers.driving import run_for
 from tests.integration.functions.answering import Answer, Server, answer_json, answering
 from tests.model.builders import NOW, ONE, SETTINGS, TWO, WORKERS, case, machine, pause
 from tests.model.fakes import desk_of

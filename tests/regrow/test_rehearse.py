@@ -5,7 +5,7 @@ from datetime import timedelta
 
 import pytest
 
-from tests.faults.restores import ASK, HOUR, running, skip
+from tests.faults.helpers.restores import ASK, HOUR, running, skip
 from tests.regrow.installed import invoked, run, serve
 
 

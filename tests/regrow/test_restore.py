@@ -19,7 +19,7 @@ from functions.domain.resources import InstanceState
 from functions.domain.restore import Stage
 from functions.errors import PermanentError, RefusedError, RetryableError
 from functions.settings import Settings
-from tests.faults.restores import (
+from tests.faults.helpers.restores import (
     ASK,
     FIFTH,
     FIRST,

@@ -15,8 +15,8 @@ from functions.errors import ConfigurationError
 from functions.renewal.requests import request_renewal
 from regrow.texts import machine_text, status_text
 from regrow.texts.output import show
-from tests.faults.driving import Drive
-from tests.faults.unhealthy_workers import flap, not_ready
+from tests.faults.helpers.driving import Drive
+from tests.faults.helpers.unhealthy_workers import flap, not_ready
 from tests.model.builders import NOW, ONE, SETTINGS, TWO, WORKERS, machine, pause
 from tests.model.etcds import etcd_member
 from tests.model.fakes import desk_of, outside_of
@@ -51,7 +51,7 @@ PAST_EVENTS = {
     "replacing",
     # Regrow tries a restart once, and goes on with the next repair step.
     "restart-denied",
-    # These two last, but need a setting. tests/faults/test_broken_control_plane.py shows them.
+    # These two last, but need a setting. test_broken_control_plane.py in tests/faults shows them.
     "control-plane-broken",
     "control-plane-broken-again",
     # test_pod_marks.py and test_large_clusters.py cause these four, and read the status.
@@ -62,7 +62,7 @@ PAST_EVENTS = {
     "restore-cancelled",
     "restore-failed",
     "restore-finished",
-    # These last, but need a setting too. tests/faults/test_restore_alerts.py shows them.
+    # These last, but need a setting too. tests/faults/restores/test_restore_alerts.py shows them.
     "authorities-not-saved",
     "restore-planned",
     "restore-refused",

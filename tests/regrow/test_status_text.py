@@ -16,7 +16,7 @@ from regrow.existing.group_tags import tags_of, tags_to_heal
 from regrow.texts import machine_text, status_text
 from regrow.texts.output import indented, show, table
 from regrow.texts.words import REPORTS, STEP_WORDS
-from tests.faults.driving import run_for
+from tests.faults.helpers.driving import run_for
 from tests.model.builders import CLUSTER, NOW, ONE, SETTINGS, WORKERS, instance, machine, node
 from tests.model.fakes import desk_of
 from tests.model.worlds import CONTROL_PLANE, a_cluster, add_group, kill, let_go

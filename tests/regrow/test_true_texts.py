@@ -3,8 +3,8 @@
 from datetime import timedelta
 
 from functions.domain.upkeep import YEAR, Certificate, Report, Upkeep
-from tests.faults.driving import Drive
-from tests.faults.restores import FIRST, SECOND, THIRD
+from tests.faults.helpers.driving import Drive
+from tests.faults.helpers.restores import FIRST, SECOND, THIRD
 from tests.model.builders import NOW, SETTINGS, machine
 from tests.model.worlds import a_cluster, launch
 from tests.regrow.installed import run, serve

@@ -63,6 +63,9 @@ def destroyed_by(release: str) -> str:
         subprocess.run(["tar", "-x", "-C", copy], input=archive, check=True)
         for name in ("destroyed.py", "playing.py", "scenes.py"):
             text = (FOLDER / name).read_text()
+            if not Path(copy, "tests/faults/helpers").exists():
+                text = text.replace("helpers.operator_actions", "operating")
+                text = text.replace("from tests.faults.helpers.", "from tests.faults.")
             if not Path(copy, "tests/model").exists():
                 text = text.replace("from tests.model.", "from tests.unit.functions.")
             Path(copy, "tests/released", name).write_text(text)

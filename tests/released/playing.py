@@ -13,12 +13,12 @@ from functions.domain.repair_policy import RepairAction
 from functions.domain.requests import ReconcileRequest
 from functions.domain.resources import Condition, InstanceState, Pod
 from functions.settings import Settings
-from tests.faults.driving import Drive
-from tests.faults.operating import change_group
-from tests.faults.protected import HEAL, Protected
-from tests.faults.renewals import outdated_cluster
-from tests.faults.restores import MINUTE, Cluster
-from tests.faults.zones import A, ZonalCluster
+from tests.faults.helpers.driving import Drive
+from tests.faults.helpers.operator_actions import change_group
+from tests.faults.helpers.protected import HEAL, Protected
+from tests.faults.helpers.renewals import outdated_cluster
+from tests.faults.helpers.restores import MINUTE, Cluster
+from tests.faults.helpers.zones import A, ZonalCluster
 from tests.model.builders import CLUSTER, ENVIRONMENT, WORKERS, pause
 from tests.model.worlds import CONTROL_PLANES, a_cluster, interrupt, kill, let_go
 

@@ -12,8 +12,8 @@ from datetime import datetime, timedelta
 
 from functions.domain.requests import ReconcileRequest
 from functions.domain.resources import Group, InstanceId, InstanceState, Transition
-from tests.faults.protected import Script
-from tests.faults.restores import MINUTE
+from tests.faults.helpers.protected import Script
+from tests.faults.helpers.restores import MINUTE
 from tests.model.builders import machine
 from tests.model.fakes.autoscaling import HOOK_TIMEOUT
 from tests.model.world import World

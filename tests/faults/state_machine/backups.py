@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 from functions.domain.facts import Absent
-from tests.faults.renewals import IMAGE
-from tests.faults.restores import MINUTE
+from tests.faults.helpers.renewals import IMAGE
+from tests.faults.helpers.restores import MINUTE
 from tests.faults.state_machine import etcd_faults, people
 from tests.faults.state_machine.cluster import Cluster, NoChoiceError
 from tests.faults.state_machine.rules import require

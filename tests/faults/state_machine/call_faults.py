@@ -6,7 +6,7 @@ from datetime import timedelta
 from random import Random
 
 from functions.errors import ConfigurationError, ConflictError, RegrowError, RetryableError
-from tests.faults.simulations import ACTS
+from tests.faults.helpers.simulations import ACTS
 from tests.faults.state_machine.cluster import Cluster, Fault
 from tests.faults.state_machine.rules import require
 from tests.model.world import Call, Crash

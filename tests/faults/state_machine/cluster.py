@@ -22,10 +22,11 @@ from functions.domain.resources import (
 )
 from functions.domain.volumes import DISPOSABLE, LOCAL_VOLUMES_TAG
 from regrow.existing.group_tags import tags_to_heal
-from tests.faults.protected import Script, installed, protect
-from tests.faults.renewals import IMAGE, OLD
-from tests.faults.restores import MINUTE, OF_INIT, settings_with
-from tests.faults.simulations import OTHERS, ZONES, readiness
+from tests.faults.helpers.protected import Script, installed, protect
+from tests.faults.helpers.renewals import IMAGE, OLD
+from tests.faults.helpers.restores import MINUTE, OF_INIT, settings_with
+from tests.faults.helpers.simulations import OTHERS, ZONES, readiness
+from tests.faults.helpers.zones import Outage
 from tests.faults.state_machine.auto_scaling import AutoScaling
 from tests.faults.state_machine.autoscaler import Autoscaler
 from tests.faults.state_machine.data_rules import DataRules
@@ -38,7 +39,6 @@ from tests.faults.state_machine.rules import ENDS_WITHIN, Rules
 from tests.faults.state_machine.skipping import SkippingDrive
 from tests.faults.state_machine.worker_rules import WorkerRules
 from tests.faults.state_machine.workloads import ROOM, Workloads
-from tests.faults.zones import Outage
 from tests.model.builders import NOW, WORKERS, machine
 from tests.model.world import Call, World
 from tests.model.worlds import (

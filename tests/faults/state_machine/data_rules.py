@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING, Any
 
 from functions.domain.policy import RestoreMode
 from functions.domain.resources import InstanceId, InstanceState, Transition
-from tests.faults.restores import MINUTE
+from tests.faults.helpers.restores import MINUTE
 from tests.faults.state_machine.rules import require
 from tests.model.builders import NOW
 from tests.model.disks import Data

@@ -12,8 +12,8 @@ from typing import TYPE_CHECKING
 from functions.domain.drain_policy import OnDeadline
 from functions.domain.resources import InstanceId, Pod
 from functions.domain.silent_hosts import MOVE_PODS_TAG
-from tests.faults.restores import MINUTE
-from tests.faults.simulations import ENDS
+from tests.faults.helpers.restores import MINUTE
+from tests.faults.helpers.simulations import ENDS
 from tests.faults.state_machine.rules import require
 from tests.faults.state_machine.worker_rules import LATELY
 from tests.faults.state_machine.workloads import is_alive

@@ -8,7 +8,7 @@ from datetime import timedelta
 from functions.domain.drain_policy import OnDeadline
 from functions.domain.repair_policy import RepairAction
 from functions.domain.resources import InstanceId
-from tests.faults.restores import MINUTE
+from tests.faults.helpers.restores import MINUTE
 from tests.faults.state_machine import people, surroundings, switch_rules
 from tests.faults.state_machine.cluster import Cluster
 from tests.faults.state_machine.hosts import Flaps

@@ -6,7 +6,7 @@ from dataclasses import dataclass, field, replace
 from datetime import datetime, timedelta
 
 from functions.domain.resources import InstanceId, InstanceState, Taint
-from tests.faults.restores import MINUTE
+from tests.faults.helpers.restores import MINUTE
 from tests.model.world import World
 
 DRIVER_TAINT = Taint("ebs.csi.aws.com/agent-not-ready", "NoExecute")

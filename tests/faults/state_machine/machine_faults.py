@@ -8,7 +8,7 @@ from functions.domain.notice import Notice
 from functions.domain.repair_policy import RepairAction
 from functions.domain.requests import ReconcileRequest
 from functions.domain.resources import InstanceId, InstanceState, Role
-from tests.faults.restores import MINUTE
+from tests.faults.helpers.restores import MINUTE
 from tests.faults.state_machine.cluster import Cluster
 from tests.faults.state_machine.rules import STRANGERS
 from tests.model.builders import instance

@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING, NamedTuple
 
 from functions.domain.resources import Group, GroupInstance, InstanceId, Node, Transition
 from functions.domain.zones import ShiftKind
-from tests.faults.restores import MINUTE
+from tests.faults.helpers.restores import MINUTE
 from tests.faults.state_machine.hosts import DRIVER_TAINT
 from tests.faults.state_machine.pools import LASTING_TAINTS
 from tests.faults.state_machine.rules import require

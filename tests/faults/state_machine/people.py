@@ -11,8 +11,8 @@ from functions.domain.outdated import Launch, Launches
 from functions.domain.resources import InstanceId
 from functions.errors import RegrowError
 from infra.node.etcd_data.restore_record import RESTORED, RESTORING
-from tests.faults.renewals import IMAGE, OLD
-from tests.faults.restores import MINUTE
+from tests.faults.helpers.renewals import IMAGE, OLD
+from tests.faults.helpers.restores import MINUTE
 from tests.faults.state_machine.call_faults import ssm_falls_silent
 from tests.faults.state_machine.cluster import Cluster, NoChoiceError
 from tests.model.builders import CLUSTER

@@ -8,7 +8,7 @@ from datetime import timedelta
 from functions.domain.pod_marks import MARKS_ANNOTATION
 from functions.domain.resources import InstanceId, InstanceState, Transition
 from infra.node.etcd_data.restore_record import STARTING, Request
-from tests.faults.restores import MINUTE
+from tests.faults.helpers.restores import MINUTE
 from tests.faults.state_machine import (
     backups,
     call_faults,

@@ -14,7 +14,7 @@ from functions.domain.alerts import Severity
 from functions.domain.facts import Phase
 from functions.domain.renewal import Stage
 from functions.domain.resources import InstanceId, Role
-from tests.faults.simulations import ENDS
+from tests.faults.helpers.simulations import ENDS
 from tests.model.builders import machine
 from tests.model.worlds import CONTROL_PLANES
 

@@ -16,7 +16,7 @@ from dataclasses import dataclass
 from datetime import timedelta
 from random import Random
 
-from tests.faults.restores import MINUTE
+from tests.faults.helpers.restores import MINUTE
 from tests.faults.state_machine import (
     ageing,
     backups,

@@ -11,8 +11,8 @@ from dataclasses import dataclass, field, replace
 from datetime import datetime, timedelta
 
 from functions.domain.join_records import Admission
-from tests.faults.driving import Drive
-from tests.faults.restores import MINUTE
+from tests.faults.helpers.driving import Drive
+from tests.faults.helpers.restores import MINUTE
 from tests.faults.state_machine.auto_scaling import Hold
 from tests.model.builders import NOW
 

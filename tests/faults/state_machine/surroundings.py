@@ -10,7 +10,7 @@ from dataclasses import replace
 from datetime import timedelta
 
 from functions.domain.resources import InstanceId
-from tests.faults.restores import MINUTE
+from tests.faults.helpers.restores import MINUTE
 from tests.faults.state_machine.cluster import Cluster
 
 

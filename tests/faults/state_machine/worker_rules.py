@@ -12,9 +12,9 @@ from datetime import datetime
 from typing import TYPE_CHECKING
 
 from functions.domain.resources import InstanceId, Node
-from tests.faults.renewals import refresh_workers
-from tests.faults.restores import MINUTE
-from tests.faults.simulations import ENDS
+from tests.faults.helpers.renewals import refresh_workers
+from tests.faults.helpers.restores import MINUTE
+from tests.faults.helpers.simulations import ENDS
 from tests.faults.state_machine.rules import require
 from tests.faults.state_machine.workloads import blocking_taints, is_alive
 

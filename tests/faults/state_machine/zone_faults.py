@@ -7,9 +7,9 @@ from datetime import timedelta
 
 from functions.domain.zones import ShiftKind
 from functions.errors import RetryableError
-from tests.faults.simulations import ZONES
+from tests.faults.helpers.simulations import ZONES
+from tests.faults.helpers.zones import end_shifts_of_others, shift_of_another
 from tests.faults.state_machine.cluster import Cluster
-from tests.faults.zones import end_shifts_of_others, shift_of_another
 
 _OF_OTHERS = (ShiftKind.OPERATOR, ShiftKind.AUTOSHIFT, ShiftKind.PRACTICE_RUN)
 

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from functions.clients.ec2 import Ec2Client
-from tests.faults.call_costs import cost_of
+from tests.faults.helpers.call_costs import cost_of
 from tests.integration.functions.surroundings import Clients
 from tests.model.builders import CLUSTER, NOW, ONE, machine
 from tests.model.fakes.ec2 import FakeEc2

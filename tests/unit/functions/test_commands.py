@@ -19,7 +19,7 @@ from functions.domain.facts import Pause
 from functions.domain.policy import Mode
 from functions.domain.resources import MODE_TAG, PAUSE_ANNOTATION, PAUSE_TAG, InstanceState
 from functions.errors import PermanentError, RefusedError, RetryableError
-from tests.faults.driving import run_for
+from tests.faults.helpers.driving import run_for
 from tests.model.builders import CLUSTER, NOW, ONE, SETTINGS, TWO, WORKERS, case, machine, pause
 from tests.model.fakes import desk_of
 from tests.model.world import World

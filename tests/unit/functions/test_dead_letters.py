@@ -13,7 +13,7 @@ from functions.admin.commands import handle
 from functions.admin.dead_letters import DeadLetter, Source, inspect, list_letters, redrive
 from functions.domain.requests import ALL_CONTROL_PLANES, ReconcileRequest
 from functions.errors import RetryableError
-from tests.faults.driving import one_pass
+from tests.faults.helpers.driving import one_pass
 from tests.model.builders import NOW, ONE, SETTINGS, TWO
 from tests.model.fakes import desk_of, outside_of
 from tests.model.fakes.queues import FakeDeadLetters

@@ -17,7 +17,7 @@ from functions.admin.commands import handle
 from functions.domain.resources import PAUSE_ANNOTATION, PAUSE_TAG, InstanceId, InstanceState
 from functions.errors import RetryableError
 from functions.settings import Settings
-from tests.faults.driving import run_for
+from tests.faults.helpers.driving import run_for
 from tests.model.builders import (
     LIMITED,
     NOW,

@@ -24,7 +24,7 @@ from functions.reconcile.plan import LATER, SOON
 from functions.renewal import control_planes, reading, rules, workers
 from functions.renewal.facts import Move, RenewalFacts
 from functions.renewal.successors import wait_for_pods
-from tests.faults.renewals import NEW, OLD, minutes, outdated_cluster
+from tests.faults.helpers.renewals import NEW, OLD, minutes, outdated_cluster
 from tests.model.builders import (
     CLUSTER,
     NOW,

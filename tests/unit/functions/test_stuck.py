@@ -24,7 +24,7 @@ from functions.domain.resources import (
 )
 from functions.errors import RetryableError
 from functions.sweep.sweep import run_sweep
-from tests.faults.driving import run_for
+from tests.faults.helpers.driving import run_for
 from tests.model.builders import (
     CLUSTER,
     NOW,

@@ -1,0 +1,87 @@
+"""With `delete-in-time`, a pod that its budget holds still gets its grace period."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+from datetime import timedelta
+
+import pytest
+
+from functions.domain.drain_policy import OnDeadline
+from functions.domain.lifecycle_hooks import TERMINATE_HOOK, LifecycleHook, longest_drain
+from functions.domain.notice import ScheduledEvent
+from functions.domain.resources import Transition
+from tests.faults.helpers.drains import alert_about_pods, seconds, with_pod
+from tests.faults.helpers.renewals import renew
+from tests.faults.helpers.unhealthy_workers import Faulty
+from tests.model.builders import NOW, ONE, SETTINGS, WORKERS
+from tests.model.worlds import interrupt, let_go
+
+MINUTE = timedelta(minutes=1)
+IN_TIME = OnDeadline.DELETE_IN_TIME
+
+
+def held(grace=5 * MINUTE):
+    world = with_pod(grace_period=grace)
+    world.budgeted.add("web")
+    return world
+
+
+@pytest.mark.parametrize(
+    ("on_deadline", "grace", "deleted_at"),
+    [
+        (IN_TIME, 5 * MINUTE, 885),
+        (IN_TIME, 60 * MINUTE, 600),
+        (OnDeadline.DELETE, 5 * MINUTE, 1155),
+        (OnDeadline.RELEASE, 5 * MINUTE, None),
+    ],
+)
+def test_the_setting_decides_when_a_scale_in_deletes_a_held_pod(on_deadline, grace, deleted_at):
+    world = held(grace)
+    let_go(world, ONE)
+    at = seconds(world, 20.05, on_deadline=on_deadline, deadline=20 * MINUTE)
+    assert at.get("delete pod") == (deleted_at and pytest.approx(deleted_at + 5, abs=5))
+    assert bool(alert_about_pods(world)) is (deleted_at is None)
+
+
+def test_each_pod_keeps_its_budget_until_its_own_grace_period_must_begin():
+    world = held()
+    (web,) = (pod for pod in world.pods if pod.name == "web")
+    quick = replace(web, name="quick", uid="uid-of-quick", grace_period=MINUTE / 2)
+    world.pods[quick] = ONE
+    world.budgeted.add("quick")
+    let_go(world, ONE)
+    seconds(world, 19, on_deadline=IN_TIME, deadline=20 * MINUTE)
+    assert (web in world.pods, quick in world.pods) == (False, True)
+
+
+def test_a_spot_interruption_deletes_a_held_pod_in_time():
+    world = held(MINUTE / 2)
+    interrupt(world, ONE)
+    assert 65 <= seconds(world, 2, on_deadline=IN_TIME)["delete pod"] <= 70
+    assert world.alerts == []
+
+
+@pytest.mark.parametrize(("code", "ends"), [("instance-stop", True), ("system-reboot", False)])
+def test_maintenance_deletes_a_held_pod_only_if_the_machine_does_not_come_back(code, ends):
+    world = held(MINUTE)
+    world.scheduled[ONE] = (ScheduledEvent(code, NOW + 5 * MINUTE, "scheduled"),)
+    assert ("delete pod" in seconds(world, 5, on_deadline=IN_TIME)) is ends
+
+
+def test_a_renewal_keeps_the_budget_for_as_long_as_its_hook_can_wait():
+    world = held()
+    renew(world, ONE)
+    world.hooks[WORKERS] = (LifecycleHook(TERMINATE_HOOK, Transition.TERMINATING, 30, False),)
+    assert longest_drain(world.hooks[WORKERS]) == 40 * MINUTE
+    at = seconds(world, 36, on_deadline=IN_TIME, deadline=10 * MINUTE)
+    assert 2085 <= at["delete pod"] <= 2095
+
+
+def test_a_reboot_by_regrow_can_wait_so_it_keeps_the_budget():
+    faulty = Faulty()
+    drain = replace(SETTINGS.drain, deadline=5 * MINUTE, on_deadline=IN_TIME)
+    faulty.settings = replace(SETTINGS, policy=replace(SETTINGS.policy, drain=drain))
+    faulty.world.budgeted.add("web-1-0")
+    assert {"delete pod", "reboot"}.isdisjoint(faulty.run(8))
+    assert faulty.alerts == ["repair-exhausted"]
