@@ -6,61 +6,25 @@ A function checks all of them at once, before it does anything else.
 from __future__ import annotations
 
 import re
-from base64 import b64decode
-from collections.abc import Callable, Mapping
+from collections.abc import Mapping
 from dataclasses import dataclass, field
 from datetime import timedelta
 from enum import Enum
-from functools import partial
-from typing import TypeVar
+from typing import Any
 
+from functions import setting_rows as rows
 from functions.domain.circuit_breaker import Limits
 from functions.domain.drain_policy import DrainPolicy, OnDeadline, PodRule
 from functions.domain.policy import Mode, Policy, Protection, Rebalance, RestoreMode
 from functions.domain.printable import quoted
-from functions.domain.repair_policy import (
-    REPAIR_STEPS_FORMAT,
-    RepairPolicy,
-    RepairStep,
-    parse_repair_steps,
-)
+from functions.domain.repair_policy import PARSED_STEPS, RepairPolicy
 from functions.errors import ConfigurationError
+from functions.setting_kinds import LABEL_PAIR as LABEL_PAIR
+from functions.setting_kinds import Kind, Value
+from functions.setting_rows import Setting
 
-Choice = TypeVar("Choice", bound=Enum)
-Value = TypeVar("Value")
-
-OLDER_NAMES = {
-    "REGROW_ALERT_LEVEL": "REGROW_TELL",
-    "REGROW_REPAIR_IMPAIRED": "REGROW_LADDER_IMPAIRED",
-    "REGROW_REPAIR_SILENT": "REGROW_LADDER_SILENT",
-    "REGROW_MAX_UNAVAILABLE_PERCENT": "REGROW_UNWELL_PERCENT",
-    "REGROW_MAX_UNAVAILABLE_COUNT": "REGROW_UNWELL_FLOOR",
-}
-"""Both names of each pair work. If both are set, their values must agree."""
-
-FREQUENT_SNAPSHOTS = "REGROW_FREQUENT_SNAPSHOT_S"
-SAVE_JOURNALS = "REGROW_SAVE_JOURNALS"
-
-_LABEL = "[A-Za-z0-9](?:[-A-Za-z0-9_.]{0,61}[A-Za-z0-9])?"
-_DOMAIN = r"[a-z0-9](?:[-a-z0-9]*[a-z0-9])?(?:\.[a-z0-9](?:[-a-z0-9]*[a-z0-9])?)*"
-LABEL_PAIR = re.compile(
-    f"(?P<key>(?:(?=[^/]{{1,253}}/){_DOMAIN}/)?{_LABEL})=(?P<value>(?:{_LABEL})?)"
-)
-"""A Kubernetes label with its value (apimachinery, pkg/api/validate/content/kube.go)."""
-# The rule for names of clusters is in the EKS API reference, CreateCluster.
-_EKS_NAME = re.compile("[0-9A-Za-z][A-Za-z0-9_-]{0,99}")
-# The SSM document accepts no other characters.
-_KMS_KEY = re.compile("(?=.{1,256}$)(?:arn:[a-z-]+:kms:|alias/)[A-Za-z0-9:/_-]+")
-# A lifecycle hook of Auto Scaling can hold an instance for at most 48 hours.
-MAX_HOOK_S = 172_800
-
-
-class _Eviction(Enum):
-    """How a drain removes pods."""
-
-    EVICT = "evict"
-    # A deletion ignores disruption budgets.
-    DELETE = "delete"
+FREQUENT_SNAPSHOTS = rows.FREQUENT_SNAPSHOT.name
+SAVE_JOURNALS = rows.SAVE_JOURNALS.name
 
 
 class AlertLevel(Enum):
@@ -72,13 +36,6 @@ class AlertLevel(Enum):
     OUTCOME = "outcome"
     # Also the beginning of each case and of each drain.
     ALL = "all"
-
-
-class _Switch(Enum):
-    """The values of a variable that turns something on or off."""
-
-    YES = "yes"
-    NO = "no"
 
 
 @dataclass(frozen=True)
@@ -110,19 +67,19 @@ class Settings:
     table: str
     topic_arn: str
     kubeconfig_path: str
-    max_in_flight: int = 2
-    detach_deadline: timedelta = timedelta(minutes=6)
-    launch_suspension: timedelta = timedelta(hours=1)
+    max_in_flight: int = rows.MAX_IN_FLIGHT.default
+    detach_deadline: timedelta = rows.DETACH_DEADLINE.default
+    launch_suspension: timedelta = rows.LAUNCH_SUSPENDED.default
     api_server: str = ""
     api_ca: str = ""
     eks_cluster: str = ""
     snapshot_bucket: str = ""
     issuer_bucket: str = ""
-    snapshot_every: timedelta = timedelta(hours=1)
+    snapshot_every: timedelta = rows.SNAPSHOT_EVERY.default
     authorities_key: str = ""
-    broken_wait: timedelta = timedelta(minutes=15)
-    alert_level: AlertLevel = AlertLevel.TROUBLE
-    saves_journals: bool = False
+    broken_wait: timedelta = rows.REPLACE_BROKEN_AFTER.default
+    alert_level: AlertLevel = field(default=AlertLevel(rows.ALERT_LEVEL.default))
+    saves_journals: bool = rows.SAVE_JOURNALS.default
     evidence_wait: timedelta = timedelta(seconds=4)
     custom_limits: frozenset[str] = frozenset()
     version: str = ""
@@ -208,21 +165,15 @@ class Settings:
 
     @classmethod
     def _from_reader(cls, reader: _Reader) -> Settings:
-        """Read every variable. The result is only valid if `reader.errors` stays empty.
-
-        The three numbers after the name of a variable are its default, its lowest and its highest
-        value.
-        """
-        max_in_flight = reader.optional_number("REGROW_MAX_IN_FLIGHT", 1, 100)
-        restore = reader.choice("REGROW_RESTORE", RestoreMode.ASK)
-        protection = reader.choice("REGROW_CONTROL_PLANES", Protection.OFF)
+        """Read every variable. The result is only valid if `reader.errors` stays empty."""
+        max_in_flight = reader.chosen(rows.MAX_IN_FLIGHT)
+        restore = RestoreMode(reader.read(rows.RESTORE))
+        protection = Protection(reader.read(rows.CONTROL_PLANES))
         if protection is not Protection.OFF:
             # Regrow restores such clusters only when the operator asks.
             restore = RestoreMode.ASK
-        # Regrow restarts nothing on other people's control planes unless they allow it.
-        upkeep = _Switch.YES if protection is Protection.OFF else _Switch.NO
-        renews = reader.choice("REGROW_RENEW_CERTIFICATES", upkeep) is _Switch.YES
-        broken_wait = reader.seconds("REGROW_REPLACE_BROKEN_AFTER_S", 900, 30, 43_200)
+        renews = _allows_upkeep(reader.chosen(rows.RENEW_CERTIFICATES), protection)
+        broken_wait = reader.read(rows.REPLACE_BROKEN_AFTER)
         return cls(
             cluster=reader.required(
                 "REGROW_CLUSTER", "the cluster's name, as in the tag regrow:cluster"
@@ -240,100 +191,85 @@ class Settings:
                 "the path of the SSM parameters with the functions' kubeconfigs",
             ).rstrip("/"),
             # The Kubernetes client adds /api. The API server does not know //api.
-            api_server=reader.optional_url("REGROW_API_SERVER").rstrip("/"),
-            api_ca=reader.base64("REGROW_API_CA"),
-            eks_cluster=reader.matching(
-                "REGROW_EKS_CLUSTER", _EKS_NAME, "the name of an EKS cluster"
-            ),
-            max_in_flight=max_in_flight or 2,
-            detach_deadline=reader.seconds("REGROW_DETACH_DEADLINE_S", 360, 10, 86_400),
-            launch_suspension=reader.seconds("REGROW_LAUNCH_SUSPENDED_S", 3600, 60, 604_800),
+            api_server=reader.text(rows.API_SERVER).rstrip("/"),
+            api_ca=reader.text(rows.API_CA),
+            eks_cluster=reader.text(rows.EKS_CLUSTER),
+            max_in_flight=max_in_flight or rows.MAX_IN_FLIGHT.default,
+            detach_deadline=reader.read(rows.DETACH_DEADLINE),
+            launch_suspension=reader.read(rows.LAUNCH_SUSPENDED),
             snapshot_bucket=reader.required(
                 "REGROW_SNAPSHOT_BUCKET", "the bucket for snapshots of etcd"
             ),
-            snapshot_every=reader.seconds("REGROW_SNAPSHOT_EVERY_S", 3600, 1800, 86_400),
-            authorities_key=reader.matching(
-                "REGROW_AUTHORITIES_KEY", _KMS_KEY, "the ARN of a KMS key, or alias/NAME"
-            ),
+            snapshot_every=reader.read(rows.SNAPSHOT_EVERY),
+            authorities_key=reader.text(rows.AUTHORITIES_KEY),
             broken_wait=broken_wait,
             version=reader.deployed("REGROW_VERSION"),
-            alert_level=reader.either(
-                "REGROW_ALERT_LEVEL", lambda name: reader.choice(name, AlertLevel.TROUBLE)
-            ),
+            alert_level=AlertLevel(reader.read(rows.ALERT_LEVEL)),
             saves_journals=_saves_journals(reader),
             issuer_bucket=reader.deployed("REGROW_ISSUER_BUCKET"),
             custom_limits=reader.words("REGROW_LIMITS_CHANGED"),
             policy=Policy(
-                join_deadline=reader.seconds("REGROW_JOIN_DEADLINE_S", 480, 30, 7200),
-                renew_drains_first=(
-                    reader.choice("REGROW_RENEW_DRAIN_FIRST", _Switch.NO) is _Switch.YES
-                ),
-                renew_settle=reader.seconds("REGROW_RENEW_SETTLE_S", 300, 0, 3600),
+                join_deadline=reader.read(rows.JOIN_DEADLINE),
+                renew_drains_first=reader.read(rows.RENEW_DRAIN_FIRST),
+                renew_settle=reader.read(rows.RENEW_SETTLE),
                 drain=_drain_policy(reader),
-                rebalance=reader.choice("REGROW_REBALANCE", Rebalance.CORDON),
+                rebalance=Rebalance(reader.read(rows.REBALANCE)),
                 repair=_repair_policy(reader),
-                mode=reader.choice("REGROW_MODE", Mode.HEAL),
-                moves_pods=reader.choice("REGROW_MOVE_PODS", _Switch.YES) is _Switch.YES,
-                marks_pods=reader.choice("REGROW_MARK_PODS", _Switch.NO) is _Switch.YES,
+                mode=Mode(reader.read(rows.MODE)),
+                moves_pods=reader.read(rows.MOVE_PODS),
+                marks_pods=reader.read(rows.MARK_PODS),
                 limits_cleanups=max_in_flight is not None,
                 restore=restore,
-                restore_wait=reader.seconds("REGROW_RESTORE_WAIT_S", 120, 10, 3600),
+                restore_wait=reader.read(rows.RESTORE_WAIT),
                 frequent_snapshot_every=_frequent_snapshot_every(reader),
                 renews_certificates=renews,
-                defragments=reader.choice("REGROW_DEFRAGMENT", upkeep) is _Switch.YES,
-                rehearses=reader.choice("REGROW_REHEARSE", _Switch.NO) is _Switch.YES,
+                defragments=_allows_upkeep(reader.chosen(rows.DEFRAGMENT), protection),
+                rehearses=reader.read(rows.REHEARSE),
                 protection=protection,
                 replaces_broken_after=None if restore is RestoreMode.ASK else broken_wait,
                 limits=Limits(
-                    group_percent=reader.either(
-                        "REGROW_MAX_UNAVAILABLE_PERCENT",
-                        lambda name: reader.number(name, 20, 1, 100),
-                    ),
-                    group_floor=reader.either(
-                        "REGROW_MAX_UNAVAILABLE_COUNT", lambda name: reader.number(name, 1, 0, 100)
-                    ),
-                    replaced_an_hour=reader.number("REGROW_REPLACED_AN_HOUR", 3, 0, 100),
+                    group_percent=reader.read(rows.MAX_UNAVAILABLE_PERCENT),
+                    group_floor=reader.read(rows.MAX_UNAVAILABLE_COUNT),
+                    replaced_an_hour=reader.read(rows.REPLACED_AN_HOUR),
                 ),
             ),
         )
 
 
+def _allows_upkeep(chosen: bool | None, protection: Protection) -> bool:
+    # Regrow restarts nothing on other people's control planes unless they allow it.
+    return protection is Protection.OFF if chosen is None else chosen
+
+
 def _frequent_snapshot_every(reader: _Reader) -> timedelta | None:
-    every_s = reader.optional_number(FREQUENT_SNAPSHOTS, 60, 1800)
-    if every_s:
+    every = reader.chosen(rows.FREQUENT_SNAPSHOT)
+    if every:
         _require_created_cluster(FREQUENT_SNAPSHOTS, reader)
-    return timedelta(seconds=every_s) if every_s else None
+    return every
 
 
 def _saves_journals(reader: _Reader) -> bool:
-    is_on = reader.choice(SAVE_JOURNALS, _Switch.NO) is _Switch.YES
+    is_on = reader.read(rows.SAVE_JOURNALS)
     if is_on:
         _require_created_cluster(SAVE_JOURNALS, reader)
     return is_on
 
 
 def _require_created_cluster(name: str, reader: _Reader) -> None:
-    if reader.environment.get("REGROW_API_SERVER", "").strip():
+    if reader.is_set(rows.API_SERVER):
         reader.errors.append(f"{name} works only in a cluster from `regrow create`")
 
 
 def _repair_policy(reader: _Reader) -> RepairPolicy:
     """Read the default repair policy. Tags of a group can replace each of its values."""
-    default = RepairPolicy()
-    impaired_after_s = int(default.impaired_after.total_seconds())
-    silent_after_s = int(default.silent_after.total_seconds())
     return RepairPolicy(
-        impaired_after=reader.seconds("REGROW_IMPAIRED_AFTER_S", impaired_after_s, 5, 86_400),
-        silent_after=reader.seconds("REGROW_SILENT_AFTER_S", silent_after_s, 5, 86_400),
-        impaired=reader.either(
-            "REGROW_REPAIR_IMPAIRED", partial(reader.repair_steps, default=default.impaired)
-        ),
-        silent=reader.either(
-            "REGROW_REPAIR_SILENT", partial(reader.repair_steps, default=default.silent)
-        ),
-        fast_replace=reader.choice("REGROW_FAST_REPLACE", _Switch.NO) is _Switch.YES,
-        is_impaired_after_set=bool(reader.environment.get("REGROW_IMPAIRED_AFTER_S", "").strip()),
-        repairs_flapping=reader.choice("REGROW_REPAIR_FLAPPING", _Switch.NO) is _Switch.YES,
+        impaired_after=reader.read(rows.IMPAIRED_AFTER),
+        silent_after=reader.read(rows.SILENT_AFTER),
+        impaired=reader.read_as(rows.REPAIR_IMPAIRED, PARSED_STEPS),
+        silent=reader.read_as(rows.REPAIR_SILENT, PARSED_STEPS),
+        fast_replace=reader.read(rows.FAST_REPLACE),
+        is_impaired_after_set=reader.is_set(rows.IMPAIRED_AFTER),
+        repairs_flapping=reader.read(rows.REPAIR_FLAPPING),
     )
 
 
@@ -342,26 +278,25 @@ def _drain_policy(reader: _Reader) -> DrainPolicy:
 
     The grace period and the wait for a stuck pod must both be shorter than the drain's deadline.
     """
-    deadline = reader.seconds("REGROW_DRAIN_DEADLINE_S", 3600, 10, MAX_HOOK_S)
-    grace_s = reader.optional_number("REGROW_DRAIN_GRACE_S", 1, MAX_HOOK_S)
-    stuck_s = reader.optional_number("REGROW_DRAIN_STUCK_S", 1, MAX_HOOK_S)
-    limit = f"less than REGROW_DRAIN_DEADLINE_S, which is {deadline.total_seconds():.0f}"
-    waits = (("REGROW_DRAIN_GRACE_S", grace_s), ("REGROW_DRAIN_STUCK_S", stuck_s))
-    for name, seconds in waits:
+    deadline = reader.read(rows.DRAIN_DEADLINE)
+    grace_s = reader.chosen(rows.DRAIN_GRACE)
+    stuck_s = reader.chosen(rows.DRAIN_STUCK)
+    limit = f"less than {rows.DRAIN_DEADLINE.name}, which is {deadline.total_seconds():.0f}"
+    for row, seconds in ((rows.DRAIN_GRACE, grace_s), (rows.DRAIN_STUCK, stuck_s)):
         if seconds is not None and timedelta(seconds=seconds) >= deadline:
             reader.errors.append(
-                f"{name} is '{seconds}'; it must be {limit}: by then the drain is over"
+                f"{row.name} is '{seconds}'; it must be {limit}: by then the drain is over"
             )
     stuck_pod_timeout = None if stuck_s is None else timedelta(seconds=stuck_s)
     return DrainPolicy(
         deadline=deadline,
-        on_deadline=reader.choice("REGROW_DRAIN_OVERDUE", OnDeadline.RELEASE),
-        unmanaged=reader.choice("REGROW_DRAIN_UNMANAGED", PodRule.EVICT),
-        local_data=reader.choice("REGROW_DRAIN_LOCAL_DATA", PodRule.EVICT),
-        evict=reader.choice("REGROW_DRAIN_EVICTION", _Eviction.EVICT) is _Eviction.EVICT,
+        on_deadline=OnDeadline(reader.read(rows.DRAIN_OVERDUE)),
+        unmanaged=PodRule(reader.read(rows.DRAIN_UNMANAGED)),
+        local_data=PodRule(reader.read(rows.DRAIN_LOCAL_DATA)),
+        evict=reader.read(rows.DRAIN_EVICTION) == "evict",
         grace_s=grace_s,
-        selector=reader.labels("REGROW_DRAIN_SELECTOR"),
-        by_priority=reader.choice("REGROW_DRAIN_BY_PRIORITY", _Switch.NO) is _Switch.YES,
+        selector=reader.chosen(rows.DRAIN_SELECTOR) or (),
+        by_priority=reader.read(rows.DRAIN_BY_PRIORITY),
         stuck_pod_timeout=stuck_pod_timeout,
     )
 
@@ -387,16 +322,6 @@ class _Reader:
             self.errors.append(f"{name} is not set; it must be {example}")
         return value
 
-    def either(self, name: str, read: Callable[[str], Value]) -> Value:
-        """Read a variable that also has an older name."""
-        older = OLDER_NAMES[name]
-        value, older_value = read(name), read(older)
-        if not self._text(name):
-            return older_value
-        if self._text(older) and value != older_value:
-            self.errors.append(f"{name} and its older name {older} differ; set only {name}")
-        return value
-
     def with_prefix(self, name: str, example: str, *prefixes: str) -> str:
         """Return a required variable that must begin with one of the prefixes."""
         value = self.required(name, example)
@@ -408,90 +333,35 @@ class _Reader:
         """Return a required URL, which may use HTTPS or HTTP."""
         return self.with_prefix(name, example, "https://", "http://")
 
-    def optional_url(self, name: str) -> str:
-        """Return a URL that must use HTTPS, or an empty text if the variable is not set."""
-        text = self._optional(name)
-        if text and not text.startswith("https://"):
-            self.errors.append(f"{name} is {quoted(text)}; it must begin with https://")
-        return text
+    def read(self, row: Setting[Value]) -> Value:
+        """Return the value of a setting, or its default if it is not set or wrong."""
+        return self.read_as(row, row.kind)
 
-    def matching(self, name: str, pattern: re.Pattern[str], example: str) -> str:
-        """Return a text of this pattern, or an empty text if the variable is not set."""
-        text = self._optional(name)
-        if text and not pattern.fullmatch(text):
-            self.errors.append(f"{name} is {quoted(text)}; it must be {example}")
-        return text
-
-    def base64(self, name: str) -> str:
-        """Check that an optional variable is base64, and return it without decoding it."""
-        text = self._optional(name)
-        try:
-            b64decode(text, validate=True)
-        except ValueError:
-            self.errors.append(f"{name} is not base64")
-        return text
-
-    def number(self, name: str, default: int, lowest: int, highest: int) -> int:
-        """Return a whole number within both limits, or the default if it is not set or wrong."""
-        number = self.optional_number(name, lowest, highest)
-        return default if number is None else number
-
-    def optional_number(self, name: str, lowest: int, highest: int) -> int | None:
-        """Return a whole number within both limits, None if the variable is not set or wrong."""
-        text = self._optional(name)
-        if not text:
-            return None
-        is_number = re.fullmatch("[0-9]{1,9}", text) is not None
-        if is_number and lowest <= int(text) <= highest:
-            return int(text)
-        self.errors.append(
-            f"{name} is {quoted(text)}; it must be a whole number from {lowest} to {highest}"
-        )
-        return None
-
-    def seconds(self, name: str, default: int, lowest: int, highest: int) -> timedelta:
-        """Return a duration. The variable, the default and both limits are in seconds."""
-        return timedelta(seconds=self.number(name, default, lowest, highest))
-
-    def choice(self, name: str, default: Choice) -> Choice:
-        """Return the member of the default's enum that the variable names, or else the default."""
-        enum = type(default)
-        text = self._optional(name) or str(default.value)
-        try:
-            return enum(text)
-        except ValueError:
-            *others, last = (str(choice.value) for choice in enum)
-            allowed = f"{', '.join(others)} or {last}"
-            self.errors.append(f"{name} is {quoted(text)}; it must be {allowed}")
-            return default
-
-    def repair_steps(self, name: str, default: tuple[RepairStep, ...]) -> tuple[RepairStep, ...]:
-        """Return steps such as `restart=90 replace`. A missing or wrong value gives the default."""
-        text = self._optional(name)
-        steps = parse_repair_steps(text) if text else default
-        if steps is None:
-            self.errors.append(f"{name} is {quoted(text)}; it must be {REPAIR_STEPS_FORMAT}")
-            return default
-        return steps
-
-    def labels(self, name: str) -> tuple[tuple[str, str], ...]:
-        """Return the keys and values in a list such as `app=web,example.com/tier=front`.
-
-        The result is empty if the variable is not set, has an invalid label or repeats a key.
-        """
-        text = self._optional(name)
-        if not text:
-            return ()
-        pairs = text.split(",")
-        matches = [LABEL_PAIR.fullmatch(label.strip()) for label in pairs]
-        labels = {match["key"]: match["value"] for match in matches if match}
-        if len(labels) < len(matches):
+    def read_as(self, row: Setting[Any], kind: Kind[Value]) -> Value:
+        """Like `read`, but `kind` parses the text."""
+        default = row.default_as(kind)
+        given = []
+        for name in filter(None, (row.name, row.older_name)):
+            value = self._parsed(name, kind)
+            if self._text(name):
+                given.append(default if value is None else value)
+        if given and given[0] != given[-1]:
             self.errors.append(
-                f"{name} is {quoted(text)}; it must be labels, each once, such as "
-                "app=web,example.com/tier=front"
+                f"{row.name} and its older name {row.older_name} differ; set only {row.name}"
             )
-            return ()
-        return tuple(labels.items())
+        return given[0] if given else default
+
+    def chosen(self, row: Setting[Value]) -> Value | None:
+        """Return the value of a setting without an older name, None if it is not set or wrong."""
+        return self._parsed(row.name, row.kind)
+
+    def text(self, row: Setting[str]) -> str:
+        """Check a setting without a default, and return its text, which may be empty or wrong."""
+        self.chosen(row)
+        return self._text(row.name)
+
+    def is_set(self, row: Setting[Any]) -> bool:
+        return bool(self._text(row.name))
 
     def deployed(self, name: str) -> str:
         """Return a variable that only the deployment writes, and that may be missing."""
@@ -502,10 +372,14 @@ class _Reader:
         words = re.findall(r"\w+", self._text(name))
         return frozenset(words)
 
-    def _optional(self, name: str) -> str:
-        """Return the text of a variable that may be missing, and note its name in `optional`."""
+    def _parsed(self, name: str, kind: Kind[Value]) -> Value | None:
+        """Parse a variable that may be missing, and note its name in `optional`."""
         self.optional.append(name)
-        return self._text(name)
+        text = self._text(name)
+        value = kind.parse(text) if text else None
+        if text and value is None:
+            self.errors.append(f"{name} {kind.error.format(text=quoted(text), rule=kind.rule)}")
+        return value
 
     def _text(self, name: str) -> str:
         """Return the value without surrounding white space, or an empty text if it is not set."""

@@ -12,6 +12,7 @@ from collections.abc import Collection
 from dataclasses import dataclass
 from datetime import datetime, timedelta
 
+from functions import setting_rows as rows
 from functions.domain.repair_policy import RepairRecord
 from functions.domain.resources import InstanceId
 
@@ -53,11 +54,11 @@ class Limits:
     - `replaced_an_hour`: how many machines of a group Regrow replaces within an hour.
     """
 
-    group_percent: int = 20
-    group_floor: int = 1
+    group_percent: int = rows.MAX_UNAVAILABLE_PERCENT.default
+    group_floor: int = rows.MAX_UNAVAILABLE_COUNT.default
     zone_percent: int = 55
     cluster_percent: int = 60
-    replaced_an_hour: int = 3
+    replaced_an_hour: int = rows.REPLACED_AN_HOUR.default
 
     def max_unavailable(self, size: int) -> int:
         """Return how many machines of a group of this size may be unavailable at once."""

@@ -3,10 +3,11 @@
 from __future__ import annotations
 
 from collections.abc import Iterable
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from datetime import timedelta
 from enum import Enum
 
+from functions import setting_rows as rows
 from functions.domain.resources import Pod
 
 _MAX_PODS = 3
@@ -59,14 +60,14 @@ class DrainPolicy:
     The flag --ignore-daemonsets is always on.
     """
 
-    deadline: timedelta = timedelta(hours=1)
-    on_deadline: OnDeadline = OnDeadline.RELEASE
-    unmanaged: PodRule = PodRule.EVICT
-    local_data: PodRule = PodRule.EVICT
-    evict: bool = True
+    deadline: timedelta = rows.DRAIN_DEADLINE.default
+    on_deadline: OnDeadline = field(default=OnDeadline(rows.DRAIN_OVERDUE.default))
+    unmanaged: PodRule = field(default=PodRule(rows.DRAIN_UNMANAGED.default))
+    local_data: PodRule = field(default=PodRule(rows.DRAIN_LOCAL_DATA.default))
+    evict: bool = rows.DRAIN_EVICTION.default == "evict"
     grace_s: int | None = None
     selector: tuple[tuple[str, str], ...] = ()
-    by_priority: bool = False
+    by_priority: bool = rows.DRAIN_BY_PRIORITY.default
     stuck_pod_timeout: timedelta | None = None
     disk_stays: bool = False
 

@@ -7,6 +7,7 @@ from dataclasses import dataclass, field
 from datetime import timedelta
 from enum import Enum
 
+from functions import setting_rows as rows
 from functions.domain.circuit_breaker import Limits
 from functions.domain.drain_policy import DrainPolicy
 from functions.domain.repair_policy import RepairPolicy
@@ -74,30 +75,30 @@ class Policy:
     a group replace `repair`.
     """
 
-    join_deadline: timedelta = timedelta(seconds=480)
+    join_deadline: timedelta = rows.JOIN_DEADLINE.default
     drain: DrainPolicy = field(default_factory=DrainPolicy)
-    rebalance: Rebalance = Rebalance.CORDON
+    rebalance: Rebalance = field(default=Rebalance(rows.REBALANCE.default))
     repair: RepairPolicy = field(default_factory=RepairPolicy)
     limits: Limits = field(default_factory=Limits)
-    mode: Mode = Mode.HEAL
-    moves_pods: bool = True
-    marks_pods: bool = False
+    mode: Mode = field(default=Mode(rows.MODE.default))
+    moves_pods: bool = rows.MOVE_PODS.default
+    marks_pods: bool = rows.MARK_PODS.default
     # The operator has set REGROW_MAX_IN_FLIGHT, so even a proven death waits for a slot.
     limits_cleanups: bool = False
     # The time from the alert about a broken control plane until its replacement. None is never.
     replaces_broken_after: timedelta | None = None
-    restore: RestoreMode = RestoreMode.ASK
+    restore: RestoreMode = field(default=RestoreMode(rows.RESTORE.default))
     # The wait before an automatic restore. `restore_opening.py` says when a short one applies.
-    restore_wait: timedelta = timedelta(minutes=2)
+    restore_wait: timedelta = rows.RESTORE_WAIT.default
     frequent_snapshot_every: timedelta | None = None
     # A new control plane serves this long before the next one is renewed.
-    renew_settle: timedelta = timedelta(minutes=5)
+    renew_settle: timedelta = rows.RENEW_SETTLE.default
     # A renewal drains a worker in service if a PDB on it allows no eviction.
-    renew_drains_first: bool = False
-    protection: Protection = Protection.OFF
+    renew_drains_first: bool = rows.RENEW_DRAIN_FIRST.default
+    protection: Protection = field(default=Protection(rows.CONTROL_PLANES.default))
     renews_certificates: bool = True
     defragments: bool = True
-    rehearses: bool = False
+    rehearses: bool = rows.REHEARSE.default
 
     @property
     def is_protected(self) -> bool:

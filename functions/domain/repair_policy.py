@@ -13,7 +13,9 @@ from dataclasses import dataclass, replace
 from datetime import datetime, timedelta
 from enum import Enum
 
+from functions import setting_rows as rows
 from functions.domain.resources import Group, InstanceId
+from functions.setting_kinds import Kind
 
 # These tags of a group have a number of seconds.
 IMPAIRED_AFTER_TAG = "regrow:impaired-after"
@@ -186,6 +188,33 @@ class RepairStep:
     timeout: timedelta
 
 
+def parse_repair_steps(text: str) -> tuple[RepairStep, ...] | None:
+    """Read steps such as `restart=90 reboot=420 replace`, each once and in this order, or `none`.
+
+    The number is the wait in seconds, 300 by default. `none` gives an empty tuple. Return None if
+    the text is empty or not valid.
+    """
+    if text.strip() == "none":
+        return ()
+    steps = []
+    for word in text.split():
+        match = _REPAIR_STEP.fullmatch(word)
+        if match is None:
+            return None
+        timeout_s = int(match["timeout"] or 300)
+        timeout = timedelta(seconds=timeout_s)
+        if not _MIN_DELAY <= timeout <= MAX_DELAY:
+            return None
+        action = RepairAction(match["action"])
+        steps.append(RepairStep(action, timeout))
+    order = [_ORDER.index(step.action) for step in steps]
+    is_in_order_once_each = order == sorted(set(order))
+    return tuple(steps) if steps and is_in_order_once_each else None
+
+
+PARSED_STEPS = Kind(parse_repair_steps, f"be {REPAIR_STEPS_FORMAT}")
+
+
 @dataclass(frozen=True)
 class ConditionRule:
     """The wait and the steps for a Node condition. None means: as for a silent kubelet."""
@@ -210,19 +239,14 @@ class RepairPolicy:
     comparable tools wait for 180 s of a silent kubelet.
     """
 
-    impaired_after: timedelta = timedelta(seconds=120)
-    silent_after: timedelta = timedelta(seconds=180)
-    impaired: tuple[RepairStep, ...] = (RepairStep(RepairAction.REPLACE, timedelta(minutes=5)),)
-    silent: tuple[RepairStep, ...] = (
-        RepairStep(RepairAction.RESTART, timedelta(seconds=90)),
-        # This wait is long, because EC2 forces the reboot of a hanging machine only after minutes.
-        RepairStep(RepairAction.REBOOT, timedelta(seconds=420)),
-        RepairStep(RepairAction.REPLACE, timedelta(minutes=5)),
-    )
+    impaired_after: timedelta = rows.IMPAIRED_AFTER.default
+    silent_after: timedelta = rows.SILENT_AFTER.default
+    impaired: tuple[RepairStep, ...] = rows.REPAIR_IMPAIRED.default_as(PARSED_STEPS)
+    silent: tuple[RepairStep, ...] = rows.REPAIR_SILENT.default_as(PARSED_STEPS)
     errors: tuple[str, ...] = ()
-    fast_replace: bool = False
+    fast_replace: bool = rows.FAST_REPLACE.default
     is_impaired_after_set: bool = False
-    repairs_flapping: bool = False
+    repairs_flapping: bool = rows.REPAIR_FLAPPING.default
 
     def delay(self, symptom: Symptom) -> timedelta:
         """Return how long this symptom must last before the first repair step."""
@@ -301,30 +325,6 @@ def next_repair(
     if steps[-1].action is RepairAction.REPLACE:
         return NextRepair(RepairAction.REPLACE, next_at)
     return NextRepair(None, next_at)
-
-
-def parse_repair_steps(text: str) -> tuple[RepairStep, ...] | None:
-    """Read steps such as `restart=90 reboot=420 replace`, each once and in this order, or `none`.
-
-    The number is the wait in seconds, 300 by default. `none` gives an empty tuple. Return None if
-    the text is empty or not valid.
-    """
-    if text.strip() == "none":
-        return ()
-    steps = []
-    for word in text.split():
-        match = _REPAIR_STEP.fullmatch(word)
-        if match is None:
-            return None
-        timeout_s = int(match["timeout"] or 300)
-        timeout = timedelta(seconds=timeout_s)
-        if not _MIN_DELAY <= timeout <= MAX_DELAY:
-            return None
-        action = RepairAction(match["action"])
-        steps.append(RepairStep(action, timeout))
-    order = [_ORDER.index(step.action) for step in steps]
-    is_in_order_once_each = order == sorted(set(order))
-    return tuple(steps) if steps and is_in_order_once_each else None
 
 
 def name_in_use(tag: str, group: Group) -> str:

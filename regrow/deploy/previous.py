@@ -13,6 +13,7 @@ from enum import Enum, auto
 from functools import cached_property
 from typing import Any
 
+from functions import setting_rows as rows
 from functions.domain.policy import Mode, Protection
 from functions.domain.printable import command_line
 from regrow.aws import names
@@ -92,7 +93,7 @@ class PreviousDeployment:
         """Where the functions act. Without functions, Regrow acts nowhere."""
         if not self.functions:
             return Mode.OBSERVE
-        return Mode(self.settings.get(MODE, Mode.HEAL.value))
+        return Mode(self.settings.get(MODE, rows.MODE.default))
 
     @property
     def protection(self) -> Protection:

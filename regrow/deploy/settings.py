@@ -7,7 +7,8 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Mapping
 
-from functions.domain.policy import Mode, Protection, RestoreMode
+from functions import setting_rows as rows
+from functions.domain.policy import Protection, RestoreMode
 from functions.domain.printable import quoted
 from functions.settings import Settings
 from regrow.basics.errors import DeploymentError
@@ -35,7 +36,7 @@ PROTECTS = "ProtectsControlPlanes"
 
 
 def protection_of(settings: Mapping[str, str]) -> Protection:
-    return Protection(settings.get(CONTROL_PLANES, Protection.OFF.value))
+    return Protection(settings.get(CONTROL_PLANES, rows.CONTROL_PLANES.default))
 
 
 def of_other_commands(settings: Mapping[str, str]) -> dict[str, str]:
@@ -56,7 +57,7 @@ def lacks_authorities(settings: Mapping[str, str]) -> bool:
 def rights_parameters(settings: Mapping[str, str]) -> dict[str, str]:
     """Return the parameters of the remediator's stack that give the rights for these settings."""
     return {
-        "Mode": settings.get(MODE, Mode.HEAL.value),
+        "Mode": settings.get(MODE, rows.MODE.default),
         PROTECTS: "no" if protection_of(settings) is Protection.OFF else "yes",
     }
 

@@ -2,17 +2,15 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
-from dataclasses import replace
 from datetime import date
 from pathlib import Path
 
 import boto3
 import pytest
 
+from functions import setting_rows
 from functions.join.token_decision import MINT_LOCK
 from functions.settings import Settings
-from lab.paths import CHECKOUT
 from regrow.aws.template_files import REMEDIATOR, parameters
 from regrow.basics.errors import DeploymentError
 from regrow.deploy.alert_targets import AlertTargets
@@ -25,7 +23,7 @@ from regrow.deploy.packaging.chalice_project import (
     Project,
     configuration,
 )
-from regrow.deploy.settings import SETTINGS, read_settings
+from regrow.deploy.settings import read_settings
 
 OUTPUTS = {
     **{output: f"value-of-{output}" for output in ENVIRONMENT.values()},
@@ -134,70 +132,13 @@ def test_an_invalid_setting_is_refused_before_anything_is_deployed(
         read_settings(given)
 
 
-WORDS = {
-    "REGROW_DRAIN_OVERDUE": "delete",
-    "REGROW_DRAIN_UNMANAGED": "keep",
-    "REGROW_DRAIN_LOCAL_DATA": "keep",
-    "REGROW_DRAIN_EVICTION": "delete",
-    "REGROW_DRAIN_SELECTOR": "app=web",
-    "REGROW_DRAIN_BY_PRIORITY": "yes",
-    "REGROW_FAST_REPLACE": "yes",
-    "REGROW_REPAIR_FLAPPING": "yes",
-    "REGROW_REHEARSE": "yes",
-    "REGROW_RENEW_DRAIN_FIRST": "yes",
-    "REGROW_MARK_PODS": "yes",
-    "REGROW_SAVE_JOURNALS": "yes",
-    "REGROW_MOVE_PODS": "no",
-    "REGROW_REBALANCE": "drain",
-    "REGROW_TELL": "all",
-    "REGROW_SNAPSHOT_EVERY_S": "7777",
-    "REGROW_LADDER_IMPAIRED": "reboot",
-    "REGROW_LADDER_SILENT": "none",
-    "REGROW_ALERT_LEVEL": "all",
-    "REGROW_REPAIR_IMPAIRED": "reboot",
-    "REGROW_REPAIR_SILENT": "none",
-    "REGROW_MODE": "observe",
-    "REGROW_CONTROL_PLANES": "save",
-    "REGROW_RESTORE": "survivor",
-    "REGROW_RENEW_CERTIFICATES": "no",
-    "REGROW_DEFRAGMENT": "no",
-    "REGROW_AUTHORITIES_KEY": "alias/backups",
-    "REGROW_API_SERVER": "https://10.0.0.1:6443",
-    "REGROW_API_CA": "Y2E=",
-}
-
-
-@pytest.mark.parametrize("name", SETTINGS)
-def test_every_setting_is_one_that_the_functions_read(name: str) -> None:
-    assert Settings.from_env({**GIVEN, name: WORDS.get(name, "77")}) != Settings.from_env(GIVEN)
-
-
-def test_the_documented_settings_and_defaults_are_those_of_the_deployment() -> None:
-    rows = [row.split("|") for row in (CHECKOUT / "docs" / "settings.md").read_text().splitlines()]
-    documented = dict(
-        pair
-        for row in rows
-        if row[1:] and row[1].startswith(" `REGROW_")
-        for pair in _each(*row[1:3])
-    )
-    assert sorted(documented) == sorted(SETTINGS)
-    unset = {"none", "each pod's own", "all pods", "for ever"}
-    values = {name: default for name, default in documented.items() if default not in unset}
-    usual = Settings.from_env(GIVEN)
-    # Two settings also hold back a faster way if the operator has set them, to whatever value.
-    repair = replace(usual.policy.repair, is_impaired_after_set=True)
-    policy = replace(usual.policy, repair=repair, limits_cleanups=True)
-    assert Settings.from_env({**GIVEN, **values}) == replace(usual, policy=policy)
-
-
-def _each(names: str, defaults: str) -> Iterator[tuple[str, str]]:
-    """Pair each setting of a table row with its default. A row may list several settings."""
-    several = [name.strip(" `") for name in names.split(",")]
-    return zip(
-        several,
-        [defaults.strip()] if len(several) == 1 else defaults.strip().split(", "),
-        strict=True,
-    )
+@pytest.mark.parametrize("row", setting_rows.ALL, ids=lambda row: row.name)
+def test_every_setting_is_one_that_the_functions_read(row) -> None:
+    for name in filter(None, (row.name, row.older_name)):
+        read = {
+            Settings.from_env(GIVEN | read_settings([f"{name}={one}"])) for one in row.kind.samples
+        }
+        assert read - {Settings.from_env(GIVEN)}, f"functions/settings.py does not use {name}"
 
 
 def test_two_runs_at_once_are_refused(tmp_path: Path) -> None:

@@ -1,24 +1,23 @@
-"""The catalogue agrees with the settings, and each older name works like its newer one."""
+"""Fields and the manual agree with the rows of the settings, and older names work too."""
 
 from __future__ import annotations
 
+import re
 from dataclasses import replace
 
 import pytest
 
+from functions import setting_rows
 from functions.catalogue import GROUP_TAGS, SETTINGS
 from functions.domain.repair_policy import RepairAction, RepairPolicy, repair_policy_of
 from functions.errors import ConfigurationError
-from functions.settings import OLDER_NAMES, Settings
+from functions.settings import Settings
+from lab.paths import CHECKOUT
 from tests.model.builders import ENVIRONMENT, group
 
-VALUES = {
-    "REGROW_ALERT_LEVEL": ("all", "outcome"),
-    "REGROW_REPAIR_IMPAIRED": ("reboot", "none"),
-    "REGROW_REPAIR_SILENT": ("none", "restart"),
-    "REGROW_MAX_UNAVAILABLE_PERCENT": ("50", "20"),
-    "REGROW_MAX_UNAVAILABLE_COUNT": ("0", "1"),
-}
+RENAMED = [pytest.param(row, id=row.name) for row in setting_rows.ALL if row.older_name]
+# The manual may say in words that a setting has no default.
+NO_DEFAULT = ("none", "each pod's own", "all pods", "for ever")
 
 
 def settings(values: dict[str, str]) -> Settings:
@@ -35,24 +34,36 @@ def test_the_catalogue_has_every_setting_with_its_default() -> None:
     assert settings({one.name: one.default for one in SETTINGS}) == replace(usual, policy=policy)
 
 
+def test_the_manual_has_every_setting_with_the_default_of_its_row() -> None:
+    page = {}
+    text = (CHECKOUT / "docs/settings.md").read_text()
+    # A row of the page may have several settings.
+    for names, defaults in re.findall(r"^\| (`REGROW_[^|]*)\|([^|]*)\|", text, re.MULTILINE):
+        for name, default in zip(names.split(","), defaults.strip().split(", "), strict=True):
+            page[name.strip(" `")] = "" if default in NO_DEFAULT else default
+    rows = {name: one.default for one in SETTINGS for name in (one.name, one.older_name) if name}
+    assert page == rows, "docs/settings.md (left) must follow functions/setting_rows.py (right)"
+
+
 def test_the_defaults_of_the_tags_repair_as_a_group_without_tags() -> None:
     tagged = group(tags={entry.name: entry.default for entry in GROUP_TAGS if entry.setting})
     assert repair_policy_of(tagged, RepairPolicy()) == RepairPolicy(is_impaired_after_set=True)
 
 
-@pytest.mark.parametrize(("newer", "older"), OLDER_NAMES.items())
-def test_both_names_of_a_setting_work_but_must_not_disagree(newer: str, older: str) -> None:
-    value, other = VALUES[newer]
+@pytest.mark.parametrize("row", RENAMED)
+def test_both_names_of_a_setting_work_but_must_not_disagree(row) -> None:
+    newer, older = row.name, row.older_name
+    value = next(sample for sample in row.kind.samples if sample != row.default_text)
     chosen = settings({newer: value})
     assert chosen != settings({})
     assert chosen == settings({older: value}) == settings({newer: value, older: value})
     with pytest.raises(ConfigurationError, match=f"{newer} and its older name {older} differ"):
-        settings({newer: value, older: other})
+        settings({newer: value, older: row.default_text})
 
 
-@pytest.mark.parametrize(("newer", "older"), OLDER_NAMES.items())
-def test_a_wrong_value_is_reported_under_the_name_that_was_typed(newer: str, older: str) -> None:
-    for name in (newer, older):
+@pytest.mark.parametrize("row", RENAMED)
+def test_a_wrong_value_is_reported_under_the_name_that_was_typed(row) -> None:
+    for name in (row.name, row.older_name):
         _, (error,) = Settings.of_choices({name: "wrong"})
         assert error.startswith(f"{name} is 'wrong'")
 
