@@ -5,9 +5,8 @@ from __future__ import annotations
 import re
 from base64 import b64decode
 from collections.abc import Callable
-from dataclasses import dataclass
 from datetime import timedelta
-from typing import Generic, TypeVar
+from typing import Generic, NamedTuple, TypeVar
 
 Value = TypeVar("Value")
 
@@ -19,8 +18,7 @@ LABEL_PAIR = re.compile(
 """A Kubernetes label with its value (apimachinery, pkg/api/validate/content/kube.go)."""
 
 
-@dataclass(frozen=True)
-class Kind(Generic[Value]):
+class Kind(NamedTuple, Generic[Value]):
     """`parse` returns None for a wrong text, and `rule` then completes the error "it must …".
 
     Tests try each of the `samples`. `error` follows the name of the variable.

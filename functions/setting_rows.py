@@ -6,8 +6,7 @@ them, and `regrow settings` lists them in this order.
 
 from __future__ import annotations
 
-from dataclasses import dataclass
-from typing import Any, Generic, TypeVar
+from typing import Any, Generic, NamedTuple, TypeVar
 
 from functions import setting_kinds as kinds
 from functions.setting_kinds import Kind, Value, number, one_of, seconds
@@ -15,8 +14,7 @@ from functions.setting_kinds import Kind, Value, number, one_of, seconds
 Parsed = TypeVar("Parsed")
 
 
-@dataclass(frozen=True)
-class Setting(Generic[Value]):
+class Setting(NamedTuple, Generic[Value]):
     """`default_text` is the default as the operator would type it, or empty if there is none.
 
     `older_name` works too. If both names are set, their values must agree.
