@@ -8,6 +8,10 @@ VPC = IPv4Network("10.77.0.0/16")
 ROUTER = IPv4Address("10.77.0.1")
 AWS_ENDPOINT = IPv4Address("10.77.0.2")
 API_BALANCER = IPv4Address("10.77.1.10")
+FIRST_ADDRESS = 11
+"""Instances do not get the first ten addresses of a subnet. These are for routers, endpoints and
+load balancers.
+"""
 METADATA = IPv4Address("169.254.169.254")
 LOOPBACK = "127.0.0.1"
 LOOPBACK_VPC = IPv4Network("127.77.0.0/16")

@@ -8,9 +8,12 @@ from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import asdict, dataclass
 from datetime import UTC, datetime
 from pathlib import Path
+from typing import TYPE_CHECKING
 
-from lab.cloud.access.calls import Call
-from lab.cloud.access.sessions import Principal
+# Drills read the trail. These modules import moto, which would delay each command by seconds.
+if TYPE_CHECKING:
+    from lab.cloud.access.calls import Call
+    from lab.cloud.access.sessions import Principal
 
 trail = logging.getLogger("lab.cloud.trail")
 

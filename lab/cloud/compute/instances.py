@@ -15,6 +15,7 @@ from moto.ec2.models.instances import Instance, InstanceState, StateReason
 from moto.ec2.models.subnets import Subnet
 
 from lab.cloud.lag import described_as_of_s
+from lab.network.plan import FIRST_ADDRESS
 
 STATE_CODES = {
     "pending": 0,
@@ -25,11 +26,6 @@ STATE_CODES = {
     "stopped": 80,
 }
 """The number that the API shows beside the name of each state."""
-
-FIRST_ADDRESS = 11
-"""Instances do not get the first ten addresses of a subnet. These are for routers, endpoints and
-load balancers.
-"""
 
 
 @dataclass(frozen=True)

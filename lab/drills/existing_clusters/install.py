@@ -19,10 +19,10 @@ from typing import Any
 from botocore.exceptions import ClientError
 
 from lab import plain
-from lab.cloud.compute.instances import FIRST_ADDRESS
 from lab.cluster import COMES_WITHIN_S, Cluster
 from lab.drills.helpers.actions import WORKLOAD
 from lab.drills.helpers.terminal import REGROW, Process, follow, kill
+from lab.network.plan import FIRST_ADDRESS
 from lab.paths import WorldError
 from regrow.checks.findings import Finding, judge_none
 from regrow.checks.timeline import Timeline

@@ -3,16 +3,14 @@
 from __future__ import annotations
 
 from lab.building import image
-from lab.cloud import registry
-from lab.cloud.extension import ACCOUNT, REGION
 from lab.cluster import description_file
 from lab.drills.existing_clusters.install import ExistingDrill
 from lab.drills.helpers import cluster_file
 from lab.network.plan import AWS_ENDPOINT
 
 # A world has neither DNS nor TLS, so containerd must be told where the registry is.
-_FIND_THE_REGISTRY = f"""mkdir -p /etc/containerd/certs.d/{registry.HOST}
-echo 'server = "http://{AWS_ENDPOINT}"' > /etc/containerd/certs.d/{registry.HOST}/hosts.toml
+_FIND_THE_REGISTRY = """mkdir -p /etc/containerd/certs.d/{host}
+echo 'server = "http://{address}"' > /etc/containerd/certs.d/{host}/hosts.toml
 cat >> /etc/containerd/config.toml << END
 [plugins.'io.containerd.cri.v1.images'.registry]
 config_path = "/etc/containerd/certs.d"
@@ -22,8 +20,13 @@ systemctl restart containerd
 
 
 def pull_from_ecr(drill: ExistingDrill) -> None:
+    # These import moto, which would delay each command of the lab by seconds.
+    from lab.cloud import registry
+    from lab.cloud.extension import ACCOUNT, REGION
+
     cluster = drill.cluster
-    description_file(cluster).with_name("registry.sh").write_text(_FIND_THE_REGISTRY)
+    script = _FIND_THE_REGISTRY.format(host=registry.HOST, address=AWS_ENDPOINT)
+    description_file(cluster).with_name("registry.sh").write_text(script)
     cluster_file.create(
         drill,
         f'ecr = ["arn:aws:ecr:{REGION}:{ACCOUNT}:repository/shop/*"]',

@@ -7,8 +7,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from lab.cloud.account import subnets_of
-from lab.cloud.compute.instances import FIRST_ADDRESS
-from lab.network.plan import API_BALANCER, VPC, mac, pod_subnet
+from lab.network.plan import API_BALANCER, FIRST_ADDRESS, VPC, mac, pod_subnet
 
 addresses = st.builds(
     lambda x, y: IPv4Address(f"10.77.{x}.{y}"), st.integers(0, 3), st.integers(0, 255)
