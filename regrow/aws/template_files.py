@@ -28,11 +28,11 @@ Declarations = dict[str, dict[str, Any]]
 """The section `Parameters` of a template: each parameter's declaration by the parameter's name."""
 
 
-class _Loader(yaml.SafeLoader):
+class _Loader(yaml.CSafeLoader):
     """Reads a template and drops the tags of CloudFormation's short forms: `!Ref X` becomes `X`."""
 
 
-def _short_form(loader: yaml.SafeLoader, _tag: str, node: yaml.Node) -> object:
+def _short_form(loader: yaml.CSafeLoader, _tag: str, node: yaml.Node) -> object:
     """Return the value behind a tag such as `!Sub`, as if the tag were not there."""
     if isinstance(node, yaml.ScalarNode):
         return loader.construct_scalar(node)
@@ -45,7 +45,7 @@ def _short_form(loader: yaml.SafeLoader, _tag: str, node: yaml.Node) -> object:
 _Loader.add_multi_constructor("!", _short_form)
 
 
-class _LongForms(yaml.SafeLoader):
+class _LongForms(yaml.CSafeLoader):
     """Reads a template and turns `!Ref X` into `{"Ref": "X"}`, because JSON has no short forms."""
 
 

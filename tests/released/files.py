@@ -29,7 +29,7 @@ OPENED = (
 OF_PARAMETERS = ("Type", "Default", "AllowedValues")
 
 
-class Loader(yaml.SafeLoader):
+class Loader(yaml.CSafeLoader):
     """Reads templates. A short form such as `!Ref X` becomes `{"!Ref": "X"}`."""
 
 
