@@ -53,6 +53,7 @@ def answers(account):
     return account.objects.replaced
 
 
+@pytest.mark.slow
 def test_eks_behind_a_tunnel_is_known_by_its_version_and_its_authority(answers):
     answers |= {"/version/": VERSION | {"gitVersion": "v1.34.3-eks-0123abc"}, CLUSTER_INFO: None}
     create_eks_cluster("small")
@@ -69,6 +70,7 @@ def test_a_kubeadm_cluster_with_the_programs_of_eks_is_not_eks(answers):
     assert api_server() == ApiServer(API, AUTHORITY)
 
 
+@pytest.mark.slow
 def test_behind_a_gateway_the_user_names_the_address_and_the_cluster_its_authority(answers):
     answers[CLUSTER_INFO] = None
     assert api_server().is_gateway

@@ -128,6 +128,7 @@ def test_a_dry_run_of_a_removal_removes_nothing(aws, command):
     assert beyond_the_plan(aws) == []
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("words", "answer", "exit_code", "says"),
     [
@@ -153,6 +154,7 @@ def test_a_removal_says_if_no_such_functions_exist(account, name, is_missing):
     assert (result.exit_code, "No such functions" in result.output) == (0, is_missing)
 
 
+@pytest.mark.slow
 @pytest.mark.usefixtures("account")
 def test_the_plan_of_a_deployment_keeps_the_webhook_secret(tmp_path):
     options = ["--setting", "REGROW_TELL=all", "--slack", "https://hooks.slack.com/services/SECRET"]

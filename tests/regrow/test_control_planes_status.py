@@ -81,6 +81,7 @@ def test_a_dead_control_plane_is_left_to_the_operator(functions: Server) -> None
     assert "etcd was not read" not in result.stdout
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("protection", "is_tagged", "stage"),
     [

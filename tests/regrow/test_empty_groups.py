@@ -22,6 +22,7 @@ def installed(account):
     return account
 
 
+@pytest.mark.slow
 def test_its_tags_are_removed_too(installed):
     tag_group(**{"regrow:joins": "by-itself"})
     result = installed.run("uninstall")
@@ -35,6 +36,7 @@ def test_kubeadms_way_to_join_stays_while_a_group_needs_it(installed):
     assert "Machines of web still join by themselves" in result.output
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("joins", [{}, {"regrow:joins": "by-regrow"}])
 def test_uninstall_is_refused_while_new_machines_need_regrow_to_join(installed, joins):
     tag_group(**joins)
@@ -44,6 +46,7 @@ def test_uninstall_is_refused_while_new_machines_need_regrow_to_join(installed, 
     assert functions_left() == ["regrow-prod-drill", "regrow-prod-read"]
 
 
+@pytest.mark.slow
 def test_kubeadms_way_to_join_stays_while_regrow_does_not_know_a_new_group(installed):
     tag_group(**{"regrow:joins": "by-regrow"})
     # After this, Regrow finds the group `batch`, which `regrow install` has never seen.

@@ -54,6 +54,7 @@ def test_without_credentials_the_user_is_asked_to_log_in() -> None:
     )
 
 
+@pytest.mark.slow
 @pytest.mark.usefixtures("functions")
 def test_an_expired_sso_login_names_the_command_that_renews_it(home: Path) -> None:
     settings = {"sso_start_url": START_URL, "sso_region": "us-east-1", "sso_account_id": "1"}
@@ -163,6 +164,7 @@ def in_terminal(columns: int, *arguments: str) -> str:
     return click.unstyle(text.decode()).replace("\r", "")
 
 
+@pytest.mark.slow
 def test_a_narrow_terminal_wraps_and_a_pipe_gets_whole_rows(functions: Server) -> None:
     world = a_cluster()
     kill(world, ONE)

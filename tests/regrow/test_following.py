@@ -97,6 +97,7 @@ def test_the_page_shows_phases_to_scale_and_escapes_what_the_cluster_says(
     assert "http" not in page.replace("http-equiv", "")
 
 
+@pytest.mark.slow
 def test_an_interrupted_wait_says_that_regrow_continues(functions: Server) -> None:
     functions.answers[:] = [report(OPENED)]
     # Restore SIGINT, because a shell starts background programs with this signal ignored.

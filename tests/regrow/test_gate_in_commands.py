@@ -27,6 +27,7 @@ def words(text):
     return " ".join(text.split())
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("api", "verb"), [("", "deploy"), ("https://api.test", "install")])
 def test_status_names_the_missing_permission_and_keeps_its_exit_code(functions, api, verb):
     world = a_cluster()
@@ -70,6 +71,7 @@ def test_an_observer_who_may_not_list_pdbs_shows_no_refusal_for_that():
     assert "risk" not in answer(handle_reading, "replace", dry_run=True)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("verb", "victim"), [("drill", ONE), ("replace", ONE), ("replace", machine(0xC1))]
 )

@@ -46,6 +46,7 @@ def test_a_group_whose_machines_need_regrow_to_join_cannot_be_switched_to_observ
     assert "regrow pause web" in result.output
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("option", ["--repair", "--repair-flapping", "--hold-launches", "--zones"])
 def test_an_option_without_effect_in_a_created_cluster_is_refused(account, option):
     install_functions("prod", REGROW_CLUSTER="prod")

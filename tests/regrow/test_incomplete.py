@@ -26,6 +26,7 @@ def test_status_says_that_tags_without_functions_are_an_incomplete_installation(
     assert "tags on web" in " ".join(result.output.split())
 
 
+@pytest.mark.slow
 def test_the_aws_half_is_removed_although_regrow_decides_who_joins(account):
     install_functions("prod", REGROW_API_SERVER=API, REGROW_API_CA=AUTHORITY)
     give_to_regrow("web", joins="by-regrow")

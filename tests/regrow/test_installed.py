@@ -114,6 +114,7 @@ def test_status_waits_until_the_cluster_is_healthy(
     assert " · healthy" in result.stdout
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("subject", [ONE, WORKERS, SETTINGS.cluster])
 def test_a_pause_shows_although_it_blocks_nothing_yet(functions, subject):
     world = a_cluster(3, volumes=False)
@@ -385,6 +386,7 @@ def test_wait_and_watch_exclude_each_other(functions: Server) -> None:
     assert functions.requests == []
 
 
+@pytest.mark.slow
 def test_watch_reads_again_until_it_is_interrupted(functions: Server) -> None:
     functions.answers[:] = [overview(a_troubled_cluster()), overview(a_cluster())]
     command = ["env", "--default-signal=INT", sys.executable, "-c", WATCH_FAST, "status", "--watch"]

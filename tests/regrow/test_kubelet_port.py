@@ -48,6 +48,7 @@ def tcp(first, last, cidr):
     return {"IpProtocol": "tcp", "FromPort": first, "ToPort": last, "IpRanges": [{"CidrIp": cidr}]}
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("rule", "result"),
     [

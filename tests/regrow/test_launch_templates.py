@@ -17,6 +17,7 @@ OWN_SCRIPT = {"UserData": b64encode(b"#!/bin/sh\nkubeadm join").decode(), "Image
 WANTED = {"UserData": b64encode(f"#!/bin/sh\npython3 {BOOT}".encode()).decode()}
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("mixed", [False, True])
 def test_the_version_is_the_one_that_the_group_uses(mixed):
     with mock_aws():

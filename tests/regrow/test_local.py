@@ -22,6 +22,7 @@ main()
 """
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "arguments", [["local", "status"], ["status", "--local"], ["deploy", "--local"]]
 )

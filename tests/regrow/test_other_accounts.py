@@ -76,6 +76,7 @@ def test_any_other_failure_ends_the_deployment(states: list[str], reason: str) -
     assert function.runs == 1
 
 
+@pytest.mark.slow
 def test_without_fcntl_install_names_wsl_and_other_commands_work() -> None:
     def run(*words: str) -> subprocess.CompletedProcess[str]:
         code = "import sys; sys.modules['fcntl'] = None; from regrow.cli import main; main()"

@@ -27,6 +27,7 @@ OTHER = "https://10.9.9.9:6443"
 OTHERS_AUTHORITY = "T1RIRVI="
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "command", [("install", "--yes"), ("uninstall", "--yes"), ("heal", "web", "--yes")]
 )
@@ -47,6 +48,7 @@ def test_uninstall_does_not_remove_the_only_functions_if_they_belong_to_another_
     assert functions_left() == ["regrow-staging-drill", "regrow-staging-read"]
 
 
+@pytest.mark.slow
 def test_uninstall_removes_the_named_one_of_several_clusters(account):
     for cluster in ("prod", "staging"):
         install_functions(cluster, REGROW_API_SERVER=API, REGROW_API_CA=AUTHORITY)
@@ -54,6 +56,7 @@ def test_uninstall_removes_the_named_one_of_several_clusters(account):
     assert "This removes Regrow's functions and stacks for staging" in result.output
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "changed",
     [
@@ -74,6 +77,7 @@ def test_install_does_not_touch_functions_of_deploy(account):
     assert "regrow deploy --cluster prod" in result.output
 
 
+@pytest.mark.slow
 def test_a_mistyped_name_does_not_change_the_groups_of_the_cluster(account):
     install_functions("prod", REGROW_API_SERVER=API, REGROW_API_CA=AUTHORITY)
     join_all(account)
@@ -100,6 +104,7 @@ def only_join(account, group):
         account.objects.add_node(account.instances[instance], NOW)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("settings", "command"),
     [
@@ -130,6 +135,7 @@ def test_groups_without_a_node_in_this_context_are_not_changed(account, settings
     assert account.run(*command.split(), "--dry-run").exit_code == 0
 
 
+@pytest.mark.slow
 def test_status_does_not_answer_for_another_cluster_than_the_named_one(account):
     join_all(account)
     install_functions("staging", REGROW_API_SERVER=OTHER, REGROW_API_CA=OTHERS_AUTHORITY)
@@ -140,6 +146,7 @@ def test_status_does_not_answer_for_another_cluster_than_the_named_one(account):
     assert account.run("status", "--cluster", "prod", "--context", "anna@prod").exit_code == 0
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "command",
     ["install --renew", "heal web", "observe web", "secure-joins web --undo", "uninstall"],

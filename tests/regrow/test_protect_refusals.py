@@ -130,6 +130,7 @@ def give_role(*machines):
         )
 
 
+@pytest.mark.slow
 def test_each_lack_of_a_machine_is_named_with_its_fix(account, agents):
     (machine,) = (one.id for one in connected().control_plane_instances)
     (no_role,) = found("fail")
@@ -153,6 +154,7 @@ def test_each_lack_of_a_machine_is_named_with_its_fix(account, agents):
     assert found("fail") == []
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("is_asked", "answer", "wait"),
     [(True, "\n", "35 min"), (True, "n\n", "90 s"), (False, "", "90 s")],

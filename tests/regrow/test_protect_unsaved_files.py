@@ -55,6 +55,7 @@ def notes(cluster=None):
     return [f"{one.result}: {one.text}\n{one.fix}" for one in found if "copy" in one.fix]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("arguments", [{ENCRYPTION: FILE}, [{"name": ENCRYPTION, "value": FILE}]])
 @pytest.mark.parametrize("flags", [[], [f"--{ENCRYPTION}={FILE}"]])
 def test_the_checks_and_the_plan_say_that_the_key_is_not_saved(account, arguments, flags):
@@ -67,6 +68,7 @@ def test_the_checks_and_the_plan_say_that_the_key_is_not_saved(account, argument
     assert "but not their key" in secrets_note(connected())
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("flags", [[f"--{ENCRYPTION}={FILE}"], [f"--{ENCRYPTION}", FILE]])
 def test_a_flag_that_only_the_static_pod_has_is_found(account, flags):
     configure(account, *flags, apiServer=None)
@@ -75,6 +77,7 @@ def test_a_flag_that_only_the_static_pod_has_is_found(account, flags):
     assert "but not their key" in secrets_note(connected())
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("configuration", [{}, {"certificatesDir": "/srv/pki"}])
 def test_kubeadms_own_files_and_logs_need_no_note(account, configuration):
     harmless = ["--audit-log-path=/var/log/audit.log", "--log-file=/var/log/api.log"]

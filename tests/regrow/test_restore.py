@@ -71,6 +71,7 @@ def rows(text: str) -> list[str]:
     return [" ".join(line.split()) for line in text.splitlines()]
 
 
+@pytest.mark.slow
 def test_it_shows_the_evidence_asks_and_follows_the_restore_to_its_report(functions):
     cluster = served(functions)
     cluster.lose(SECOND, THIRD)
@@ -92,6 +93,7 @@ def test_it_shows_the_evidence_asks_and_follows_the_restore_to_its_report(functi
     assert result.stdout in again.stdout
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("lost", "state", "kind", "loss"),
     [
@@ -128,6 +130,7 @@ def test_without_consent_it_only_reads_and_never_asks_kubernetes(functions, opti
     assert cluster.world.restore_request is None
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("dies", [(), (SECOND,), (FIRST, SECOND)])
 def test_it_goes_ahead_only_if_no_survivor_dies_during_the_question(functions, dies):
     cluster = served(functions, size=5, while_asked=lambda cluster: cluster.lose(*dies))
@@ -140,6 +143,7 @@ def test_it_goes_ahead_only_if_no_survivor_dies_during_the_question(functions, d
     assert (cluster.world.restore_request is None) is bool(dies)
 
 
+@pytest.mark.slow
 def test_a_damaged_survivor_ends_the_restore_and_the_snapshot_needs_its_own_consent(functions):
     cluster = served(functions)
     cluster.lose(SECOND, THIRD)
@@ -153,6 +157,7 @@ def test_a_damaged_survivor_ends_the_restore_and_the_snapshot_needs_its_own_cons
     assert second.exit_code == 0, second.output
 
 
+@pytest.mark.slow
 def test_run_again_it_follows_the_open_restore_without_a_question(functions):
     cluster = served(functions)
     cluster.lose(SECOND, THIRD)
@@ -169,6 +174,7 @@ def test_run_again_it_follows_the_open_restore_without_a_question(functions):
     assert "regrow-prod-drill" not in invoked(functions)
 
 
+@pytest.mark.slow
 def test_the_operator_can_begin_an_automatic_restore_that_still_waits(functions):
     cluster = served(functions, SURVIVOR)
     cluster.lose(SECOND, THIRD)
@@ -196,6 +202,7 @@ def test_a_request_that_no_pass_answers_ends_the_command(functions):
     cluster.assert_untouched()
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("options", [("--yes",), ("--dry-run",)])
 def test_a_refusal_shows_the_evidence_and_what_lifts_it(functions, options):
     cluster = served(functions)
@@ -330,6 +337,7 @@ def test_it_shows_the_ages_of_a_stale_survivor_and_of_the_snapshot_before_it_ask
     assert "Remedy: restore etcd from the snapshot." in plan
 
 
+@pytest.mark.slow
 def test_stop_asks_and_follows_the_restore_to_its_end(functions):
     cluster = served(functions)
     assert run("restore", "--stop").stdout == "No restore is open.\n"
@@ -345,6 +353,7 @@ def test_stop_asks_and_follows_the_restore_to_its_end(functions):
     assert cluster.world.disks.of[FIRST].runs_etcd
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("form", ["%F %T", "%FT%TZ", "%F %T utc", " %F %T+00:00 "])
 def test_a_listed_time_chooses_its_snapshot_once_no_machine_has_data(functions, form):
     cluster = served(functions, settings_with("ask", **OF_INIT))

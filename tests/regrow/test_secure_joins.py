@@ -12,6 +12,7 @@ from tests.regrow.kubernetes_server import API, AUTHORITY, VERSION
 __all__ = ["account"]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("version", "exit_code"), [("v1.30.9", 3), ("v1.31.0", 0)])
 def test_an_old_kubernetes_is_refused_before_anything_is_changed(account, version, exit_code):
     install_functions("prod", REGROW_API_SERVER=API, REGROW_API_CA=AUTHORITY)

@@ -125,6 +125,7 @@ def model(functions: Server) -> Model:
     return Model(functions)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("target", ["1.37.3", "1.37"])
 def test_the_plan_changes_nothing_and_the_steps_keep_their_order(model, target):
     model.target = version(target)
@@ -213,6 +214,7 @@ def test_no_api_server_restarts_while_two_others_do_not_answer(model):
     assert model.done == []
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("where", ["checks", "kubeadm"])
 def test_a_failure_stops_before_the_next_control_plane_and_keeps_the_pause(model, where):
     model.fails = ("i-b", where)
@@ -238,6 +240,7 @@ def test_control_planes_that_were_upgraded_by_hand_need_only_the_last_steps(mode
     assert model.done == ["binding", "snapshot", "templates", "resume", "renew"]
 
 
+@pytest.mark.slow
 def test_each_old_member_of_etcd_is_patched_before_kubeadm_runs_anywhere(model):
     model.with_etcd(8, 11, 10).fails = ("i-c", "etcd")
     assert "2. Take etcd to 3.6.16 on i-a, i-c," in model.steps().plan()

@@ -53,6 +53,7 @@ def test_json_output_has_the_same_fields_as_with_an_installation(account: Accoun
     assert {machine["verdict"] for machine in seen["machines"]} == {"healthy"}
 
 
+@pytest.mark.slow
 def test_explain_names_the_facts_and_the_plan_of_one_machine(account: Account) -> None:
     dead = account.groups["web"][0]
     join_all(account, silent=dead)
@@ -63,6 +64,7 @@ def test_explain_names_the_facts_and_the_plan_of_one_machine(account: Account) -
     assert "delete the Node: EC2: terminated" in result.output
 
 
+@pytest.mark.slow
 def test_without_an_installation_no_command_claims_that_regrow_acts(account: Account) -> None:
     dead = account.groups["web"][0]
     join_all(account, silent=dead)
@@ -91,6 +93,7 @@ def test_without_a_kubeconfig_the_command_says_what_to_do(
     assert "Set KUBECONFIG, or name a cluster where Regrow is installed" in result.output
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("content", ["a: b: c", "no object", ""])
 def test_a_kubeconfig_that_cannot_be_used_is_one_sentence(account: Account, content: str) -> None:
     Path(os.environ["KUBECONFIG"]).write_text(content)
@@ -110,6 +113,7 @@ def edit_kubeconfig(**changes: object) -> None:
     file.write_text(json.dumps(json.loads(file.read_text()) | changes))
 
 
+@pytest.mark.slow
 def test_a_named_context_needs_no_current_one(account: Account) -> None:
     join_all(account)
     edit_kubeconfig(**{"current-context": ""})
@@ -140,6 +144,7 @@ def test_another_region_is_not_reported_as_a_healthy_cluster(account: Account) -
     assert "EC2 knows no machine of prod in eu-west-1. Name another --region" in result.output
 
 
+@pytest.mark.slow
 def test_the_node_of_a_forgotten_machine_is_shown(account: Account) -> None:
     join_all(account)
     forgotten = json.loads(json.dumps(account.objects.nodes[0]))
@@ -156,6 +161,7 @@ def test_the_node_of_a_forgotten_machine_is_shown(account: Account) -> None:
     assert "kubectl delete node ip-10-0-0-99 --context anna@prod\n" in chosen.output
 
 
+@pytest.mark.slow
 def test_machines_that_install_leaves_out_get_no_promise(account: Account) -> None:
     tag = {"ResourceId": "batch", "ResourceType": "auto-scaling-group", "Value": "system"}
     boto3.client("autoscaling", REGION).create_or_update_tags(
@@ -173,6 +179,7 @@ def test_machines_that_install_leaves_out_get_no_promise(account: Account) -> No
     assert account.run("explain", silent).output.startswith(f"{silent} is not managed")
 
 
+@pytest.mark.slow
 def test_explain_takes_the_name_of_a_node_and_refuses_an_unknown_id(account: Account) -> None:
     join_all(account)
     machine = account.groups["web"][0]
@@ -220,6 +227,7 @@ def three_control_planes(account: Account, *, silent_minutes: int = 0) -> list[s
     return names[:3]
 
 
+@pytest.mark.slow
 def test_each_control_plane_is_shown_with_its_zone_and_its_etcd_pod(account: Account) -> None:
     nodes = three_control_planes(account)
     for node in nodes:
@@ -235,6 +243,7 @@ def test_each_control_plane_is_shown_with_its_zone_and_its_etcd_pod(account: Acc
     assert {one["group"] for one in seen["control_planes"]["machines"]} == {"web"}
 
 
+@pytest.mark.slow
 def test_the_etcd_pod_of_a_silent_control_plane_does_not_count(account: Account) -> None:
     nodes = three_control_planes(account, silent_minutes=2)
     for node in nodes:

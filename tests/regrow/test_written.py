@@ -5,6 +5,7 @@ from __future__ import annotations
 import json
 import re
 
+import pytest
 import yaml
 from moto import mock_aws
 
@@ -27,6 +28,7 @@ def written(folder, monkeypatch):
     return (folder / "README.md").read_text()
 
 
+@pytest.mark.slow
 def test_the_instructions_name_existing_files(tmp_path, monkeypatch):
     folder = tmp_path / "new" / "folder"
     instructions = written(folder, monkeypatch)

@@ -315,6 +315,7 @@ RARE = [
 ]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("method", ["open_case", "complete_hooks", *RARE])
 def test_a_call_that_keeps_failing_is_reported_once_for_all_machines(method: str) -> None:
     world = a_cluster(12)
@@ -366,6 +367,7 @@ def test_more_dead_machines_than_passes_can_handle_are_reported_as_a_backlog() -
     assert len(in_vain(world)) == 1
 
 
+@pytest.mark.slow
 def test_a_node_with_conflicting_data_causes_no_other_alert() -> None:
     world = a_cluster(2, volumes=False, control_planes=3)
     stray = machine(0xEE)

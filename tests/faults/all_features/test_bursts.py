@@ -21,6 +21,7 @@ CALLS_EACH_UNTIL_CORDONED = NON_MUTATING.allowed_within(30) / 2 / 500
 CALLS_EACH = NON_MUTATING.allowed_within(120) / 2 / 500
 
 
+@pytest.mark.slow
 def test_spot_interruptions_ask_ec2_so_rarely_that_500_would_use_half_of_its_limit() -> None:
     figures = spot_is_interrupted(100, 50)
     assert figures["calls_until_cordoned"] <= 50 * CALLS_EACH_UNTIL_CORDONED
@@ -29,6 +30,7 @@ def test_spot_interruptions_ask_ec2_so_rarely_that_500_would_use_half_of_its_lim
     assert (figures["pods_left"], figures["violations"]) == (0, 0)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("announced", "tainted_within_s"), [(True, 10), (False, 70)])
 def test_a_terminated_zone_is_cleaned_up_at_once_without_an_alert(
     announced: bool, tainted_within_s: int
@@ -40,6 +42,7 @@ def test_a_terminated_zone_is_cleaned_up_at_once_without_an_alert(
     assert (figures["whole"], figures["violations"]) == (True, 0)
 
 
+@pytest.mark.slow
 def test_the_number_of_passes_grows_linearly_with_the_number_of_dead_machines() -> None:
     each = [zone_is_terminated(2 * dead, dead)["passes"]["dead"] / dead for dead in (12, 36)]
     assert each[1] < 1.5 * each[0]

@@ -238,6 +238,7 @@ WORLDS: dict[str, tuple[Callable[[World], None], int, int]] = {
 }
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("name", WORLDS)
 def test_a_machine_that_has_to_wait_causes_few_passes_and_history_entries(name: str) -> None:
     make, most_passes, most_written = WORLDS[name]

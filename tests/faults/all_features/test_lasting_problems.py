@@ -127,6 +127,7 @@ def test_machines_that_wait_for_the_operator_do_not_delay_other_groups() -> None
     assert set(world.cases) == ours
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("method", ["mint", "approve"])
 def test_the_time_to_join_does_not_run_while_mint_or_approve_fails(method: str) -> None:
     world = a_cluster(3, volumes=False)
@@ -159,6 +160,7 @@ def test_a_dead_worker_that_was_detached_from_its_group_is_cleaned_up_and_report
     assert any(ONE in subject for subject in alerts(world))
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("method", ["pods_on", "heartbeat"])
 def test_a_drain_that_cannot_continue_is_reported_once(method: str) -> None:
     world = a_cluster(3, volumes=False)
@@ -179,6 +181,7 @@ def test_a_denied_kubelet_restart_is_reported() -> None:
     assert "restart-denied" in alerts(world)
 
 
+@pytest.mark.slow
 def test_many_dead_machines_are_fenced_soon_although_their_pods_cannot_be_deleted() -> None:
     """Volumes that never detach, or pods that cannot be deleted, hold up the first few cases.
 
@@ -193,6 +196,7 @@ def test_many_dead_machines_are_fenced_soon_although_their_pods_cannot_be_delete
     assert [one for one in dead if not world.nodes[one].out_of_service] == []
 
 
+@pytest.mark.slow
 def test_a_machine_that_does_not_finish_shutting_down_is_reported_after_an_hour() -> None:
     world = a_cluster(4, volumes=False)
     world.instances[ONE] = replace(world.instances[ONE], state=InstanceState.SHUTTING_DOWN)
@@ -217,6 +221,7 @@ def test_a_long_silent_machine_is_not_reported_as_stuck_when_its_shutdown_begins
     assert "stuck" not in alerts(world)
 
 
+@pytest.mark.slow
 def test_a_call_that_always_fails_does_not_fill_the_history() -> None:
     world = a_cluster(4, volumes=False)
     world.before = failing("delete_pod", error=RetryableError)
@@ -240,6 +245,7 @@ def test_the_alert_about_a_node_with_a_finalizer_says_to_check_its_finalizers() 
     assert "check its finalizers" in text
 
 
+@pytest.mark.slow
 def test_no_further_alert_is_sent_when_a_long_capacity_shortage_ends() -> None:
     world = a_cluster(3, volumes=False)
     world.sold_out = True

@@ -65,6 +65,7 @@ def contradictory(world: World) -> Transition:
     return Transition.TERMINATING
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "held",
     [

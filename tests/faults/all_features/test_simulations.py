@@ -53,6 +53,7 @@ def test_nothing_is_done_about_machines_that_flap_below_the_thresholds(seed: int
     assert figures["acts"] == {}
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("missing", "given_up"), [(1, 3), (2, 4), (3, 3)])
 def test_launches_are_suspended_after_three_failures_and_resumed_after_an_hour(
     missing: int, given_up: int
@@ -67,6 +68,7 @@ def test_launches_are_suspended_after_three_failures_and_resumed_after_an_hour(
     assert (figures["whole"], figures["violations"]) == (True, 0)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", [1, 2, 3])
 def test_a_death_without_an_event_is_found_by_the_second_sweep(seed: int) -> None:
     figures = events_dropped(seed)

@@ -59,6 +59,7 @@ def in_status(world: World) -> set[str]:
     return {alert["alert"] for alert in answer["alerts"]}
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("size", [3, 5])
 def test_the_machine_is_replaced_at_the_announced_time_after_a_snapshot(size: int) -> None:
     world = with_dead_member(size)
@@ -83,6 +84,7 @@ def test_the_machine_is_replaced_at_the_announced_time_after_a_snapshot(size: in
     assert in_status(world) == set()
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("obstacle", ["image", "capacity"])
 def test_the_machine_stays_while_no_successor_could_launch(obstacle: str) -> None:
     world = with_dead_member()
@@ -99,6 +101,7 @@ def test_the_machine_stays_while_no_successor_could_launch(obstacle: str) -> Non
     assert replaced(world) == [SECOND]
 
 
+@pytest.mark.slow
 def test_a_cordon_of_a_person_gives_the_machine_thirty_minutes_and_no_more() -> None:
     world = with_dead_member()
     world.nodes[SECOND] = replace(world.nodes[SECOND], unschedulable=True)
@@ -110,12 +113,14 @@ def test_a_cordon_of_a_person_gives_the_machine_thirty_minutes_and_no_more() -> 
     assert replaced(world) == [SECOND]
 
 
+@pytest.mark.slow
 def test_with_the_default_setting_the_operator_decides() -> None:
     world = with_dead_member()
     run(world, 40, SETTINGS)
     assert (world.effects, announcements(world)) == ([], [])
 
 
+@pytest.mark.slow
 def test_a_pause_keeps_the_machine_until_it_ends() -> None:
     world = with_dead_member()
     world.pauses[SECOND] = Pause(SECOND, NOW + 40 * MINUTE, "repair")
@@ -125,6 +130,7 @@ def test_a_pause_keeps_the_machine_until_it_ends() -> None:
     assert replaced(world) == [SECOND]
 
 
+@pytest.mark.slow
 def test_a_member_that_answers_again_gets_a_new_alert_and_a_new_wait() -> None:
     world = with_dead_member()
     run(world, 12)
@@ -158,6 +164,7 @@ def snapshots_fail(world: World) -> None:
     world.before = refuse
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "trouble", [another_member_is_dead, etcd_is_full, repairs_are_off, snapshots_fail]
 )
@@ -185,6 +192,7 @@ def in_a_group_that_replaces_no_impaired_machine(is_throttled, size=3):
     return world
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("throttling", [[False], [True], [True, False], [True, False, False]])
 def test_failed_checks_keep_the_machine_if_the_steps_for_them_do_not_replace_it(throttling):
     world = in_a_group_that_replaces_no_impaired_machine(cycle(throttling).__next__)
@@ -208,6 +216,7 @@ def alarm_is_raised(world, *, fails):
     change_member(world, FIRST, alarms=("NOSPACE",) if fails else ())
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("trouble", [checks_fail, second_member_fails, alarm_is_raised])
 def test_trouble_that_comes_and_goes_restarts_the_wait_without_another_alert(trouble):
     world = in_a_group_that_replaces_no_impaired_machine(lambda: False, size=5)
@@ -237,6 +246,7 @@ def test_a_member_that_answers_after_an_interrupted_wait_gets_a_new_alert():
     assert len(announcements(world)) == 2
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("ebs_fails", [False, True])
 def test_unknown_checks_hold_the_replacement_but_do_not_restart_its_wait(ebs_fails):
     world: World = in_a_group_that_replaces_no_impaired_machine(
@@ -250,6 +260,7 @@ def test_unknown_checks_hold_the_replacement_but_do_not_restart_its_wait(ebs_fai
     assert (replaced(world), len(announcements(world))) == ([SECOND], 1)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("answered", range(6))
 def test_failed_checks_keep_an_overdue_machine_if_only_one_read_is_answered(answered):
     reads = count()
@@ -264,6 +275,7 @@ def test_failed_checks_keep_an_overdue_machine_if_only_one_read_is_answered(answ
     assert (replaced(world), len(announcements(world))) == ([], 1)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("hours_later", "is_replaced"), [(22, False), (24, True)])
 def test_only_one_machine_is_replaced_in_24_hours(hours_later: int, is_replaced: bool) -> None:
     world = with_dead_member()
@@ -277,6 +289,7 @@ def test_only_one_machine_is_replaced_in_24_hours(hours_later: int, is_replaced:
     assert ("control-plane-broken-again" in in_status(world)) is not is_replaced
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("side", ["before", "after"])
 @pytest.mark.parametrize("method", ["send", "start_snapshot", "terminate_for_replacement"])
 def test_a_killed_function_does_not_change_the_outcome(method: str, side: str) -> None:

@@ -287,6 +287,7 @@ def a_death_beside_a_stuck_join() -> tuple[World, InstanceId]:
     return world, learner
 
 
+@pytest.mark.slow
 def test_a_stuck_join_is_given_up_although_a_dead_control_plane_waits_for_its_end() -> None:
     world, learner = a_death_beside_a_stuck_join()
     run_for(world, SETTINGS.join_deadline + timedelta(minutes=15))
@@ -337,6 +338,7 @@ def no_node_may_be_deleted(world: World) -> None:
     world.before = deny
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("control_planes", [3, 5])
 @pytest.mark.parametrize(
     "hinder", [a_finalizer_holds_its_node, a_pod_comes_back_to_its_node, no_node_may_be_deleted]
@@ -353,6 +355,7 @@ def test_control_planes_are_replaced_while_an_earlier_clean_up_cannot_finish(
     assert all(member.voter and member.healthy for member in world.etcd.values())
 
 
+@pytest.mark.slow
 def test_a_replacement_joins_while_another_lifecycle_hook_keeps_the_dead_machine() -> None:
     world = a_death()
     world.held_by_others.add(FIRST)
@@ -362,6 +365,7 @@ def test_a_replacement_joins_while_another_lifecycle_hook_keeps_the_dead_machine
     assert world.violations == []
 
 
+@pytest.mark.slow
 def test_two_dead_control_planes_of_three_cause_one_alert_that_names_the_run_book() -> None:
     world = a_death(3, FIRST, SECOND)
     run_for(world, timedelta(minutes=20))
@@ -388,6 +392,7 @@ def test_healing_continues_when_etcd_has_a_quorum_again() -> None:
     assert_whole(world)
 
 
+@pytest.mark.slow
 def test_the_last_control_plane_is_never_taken_out_of_etcd() -> None:
     world = a_death(1)
     run_for(world, timedelta(minutes=15))
@@ -435,6 +440,7 @@ def test_the_etcd_member_of_a_failed_join_is_removed_and_the_next_machine_joins(
     assert not any(record.is_open for record in world.joins.values())
 
 
+@pytest.mark.slow
 def test_an_unknown_etcd_member_stays_while_a_joining_machine_may_own_it() -> None:
     world = a_cluster(1, volumes=False, control_planes=3)
     world.groups[CONTROL_PLANES] = replace(world.groups[CONTROL_PLANES], desired=4)
@@ -448,6 +454,7 @@ def test_an_unknown_etcd_member_stays_while_a_joining_machine_may_own_it() -> No
     assert member in world.etcd
 
 
+@pytest.mark.slow
 def test_a_voter_whose_kubelet_never_gets_its_certificate_is_removed_at_its_deadline() -> None:
     world = a_death()
     world.mute = {machine(0xD0 + number) for number in range(0x20)}
@@ -501,6 +508,7 @@ def test_a_joining_machine_keeps_its_certificates_if_auto_scaling_leaves_it_out_
     assert_whole(world)
 
 
+@pytest.mark.slow
 def test_a_machine_whose_api_server_never_serves_is_given_up_and_others_can_join() -> None:
     world = a_death()
     new = stop_when(world, is_voter)
@@ -514,6 +522,7 @@ def test_a_machine_whose_api_server_never_serves_is_given_up_and_others_can_join
     assert_whole(world)
 
 
+@pytest.mark.slow
 def test_a_machine_that_loses_its_certificates_before_it_joins_is_given_up_and_the_next_joins() -> (
     None
 ):
@@ -529,6 +538,7 @@ def test_a_machine_that_loses_its_certificates_before_it_joins_is_given_up_and_t
     assert_whole(world)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("component", ["kube-scheduler", "kube-controller-manager"])
 def test_a_control_plane_that_never_runs_its_scheduler_is_given_up_and_replaced(
     component: str,
@@ -545,6 +555,7 @@ def test_a_control_plane_that_never_runs_its_scheduler_is_given_up_and_replaced(
     assert_whole(world)
 
 
+@pytest.mark.slow
 def test_a_join_that_stops_as_an_etcd_learner_is_given_up_and_the_learner_removed() -> None:
     world = a_death()
     stuck = stop_when(world, is_learner)
@@ -565,6 +576,7 @@ def test_a_learner_whose_group_terminates_it_leaves_so_that_the_next_machine_joi
     assert world.alerts == []
 
 
+@pytest.mark.slow
 def test_others_join_while_a_voter_that_never_finished_its_join_waits_to_leave() -> None:
     world = a_cluster(1, volumes=False, control_planes=3)
     world.groups[CONTROL_PLANES] = replace(world.groups[CONTROL_PLANES], desired=5)
@@ -576,6 +588,7 @@ def test_others_join_while_a_voter_that_never_finished_its_join_waits_to_leave()
     assert world.alerts == []
 
 
+@pytest.mark.slow
 def test_no_control_plane_joins_until_the_failed_launch_before_it_is_abandoned() -> None:
     world = a_cluster(1, volumes=False, control_planes=3)
     world.groups[CONTROL_PLANES] = replace(world.groups[CONTROL_PLANES], desired=5)
@@ -593,6 +606,7 @@ def test_no_control_plane_joins_until_the_failed_launch_before_it_is_abandoned()
     assert_whole(world, 5)
 
 
+@pytest.mark.slow
 def test_launches_are_suspended_after_three_control_planes_in_a_row_fail_to_join() -> None:
     world = a_death()
     world.stuck = {machine(0xD0 + number) for number in range(0x20)}
@@ -628,6 +642,7 @@ def test_a_leaving_follower_does_not_change_the_etcd_leader() -> None:
     assert_whole(world)
 
 
+@pytest.mark.slow
 def test_a_leaving_control_plane_waits_until_etcd_can_do_without_it() -> None:
     world = leaving(FIRST)
     world.etcd = {id_: replace(one, responds=one.name != THIRD) for id_, one in world.etcd.items()}
@@ -641,6 +656,7 @@ def test_a_leaving_control_plane_waits_until_etcd_can_do_without_it() -> None:
     assert_whole(world)
 
 
+@pytest.mark.slow
 def test_no_control_plane_of_five_is_released_while_another_etcd_member_is_silent() -> None:
     world = leaving(SECOND, 5)
     silence(world, FIRST)
@@ -658,6 +674,7 @@ def test_a_healthy_control_plane_of_two_may_leave() -> None:
     assert_whole(world, 2)
 
 
+@pytest.mark.slow
 def test_the_last_api_server_stays_until_another_one_serves() -> None:
     world = leaving(FIRST, control_planes=1)
     serves_at = world.now + timedelta(minutes=30)
@@ -736,6 +753,7 @@ def test_a_stopped_control_plane_keeps_its_member_and_comes_back(listed: str) ->
     assert_whole(world)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("wanted", [3, 5])
 def test_the_desired_size_of_the_group_may_change_during_a_replacement(wanted: int) -> None:
     control_planes = 8 - wanted
@@ -754,6 +772,7 @@ def test_the_desired_size_of_the_group_may_change_during_a_replacement(wanted: i
         assert_whole(world, wanted)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("number", WRITES[::6])
 def test_a_pause_at_any_call_stops_the_replacement_which_continues_afterwards(number: int) -> None:
     of = CLUSTER if number % 2 else CONTROL_PLANES
@@ -774,6 +793,7 @@ def test_a_pause_at_any_call_stops_the_replacement_which_continues_afterwards(nu
     assert_whole(world)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("of", [CLUSTER, CONTROL_PLANES])
 def test_nothing_changes_in_etcd_or_the_load_balancer_during_a_pause(of: str) -> None:
     world = a_death()
@@ -786,6 +806,7 @@ def test_nothing_changes_in_etcd_or_the_load_balancer_during_a_pause(of: str) ->
     assert world.snapshots == [(NOW, "etcd/the-first.db")]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("silent", [SECOND, THIRD])
 def test_a_running_control_plane_is_not_removed_because_its_etcd_is_silent(
     silent: InstanceId,
@@ -817,6 +838,7 @@ def silence(world: World, *silent: InstanceId) -> None:
     }
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("silent", [FIRST, SECOND, THIRD])
 @pytest.mark.parametrize(("control_planes", "told_in_two_hours"), [(3, 2), (5, 1)])
 def test_a_running_machine_with_a_dead_etcd_is_reported_by_severity_and_never_touched(
@@ -901,6 +923,7 @@ def test_a_second_dead_etcd_on_a_running_machine_is_reported_at_once() -> None:
     assert "none may fail" in text
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("silent", [(FIRST, SECOND), (FIRST, THIRD), (SECOND, THIRD)])
 def test_a_lost_quorum_is_reported_if_etcd_is_dead_on_two_of_three_machines(
     silent: tuple[InstanceId, ...],
@@ -962,6 +985,7 @@ def test_after_one_silent_machine_the_others_are_asked_about_etcd_in_parallel() 
     assert not all_asked.broken
 
 
+@pytest.mark.slow
 def test_a_pass_does_not_wait_for_a_machine_that_never_answers_about_etcd() -> None:
     world = a_cluster(2, volumes=False, control_planes=3)
     asked, pass_over, first_answered = count(1), Event(), Event()
@@ -1003,6 +1027,7 @@ def test_a_machine_that_dies_after_answering_about_etcd_is_removed_in_the_same_p
     assert world.violations == []
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("silent", [SECOND, THIRD])
 def test_nothing_is_changed_if_one_of_three_control_planes_is_dead_and_one_is_silent(
     silent: InstanceId,
@@ -1022,6 +1047,7 @@ def silence_members(world: World, *machines: InstanceId) -> None:
     }
 
 
+@pytest.mark.slow
 def test_each_loss_of_the_quorum_causes_an_alert() -> None:
     world = a_cluster(2, volumes=False, control_planes=3)
     for alerts in (1, 2):
@@ -1044,6 +1070,7 @@ def test_a_late_answer_of_etcd_is_no_lost_quorum() -> None:
     assert "etcd-quorum-lost" not in [alert for alert, _ in world.alerts]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("error", [RetryableError, ConfigurationError])
 def test_healing_waits_with_one_alert_while_no_machine_answers_about_etcd(
     error: type[RegrowError],
@@ -1118,6 +1145,7 @@ def test_a_silent_member_without_a_machine_is_removed_if_the_quorum_allows_it() 
     assert_whole(world)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("dead", [False, True])
 def test_no_etcd_member_is_removed_if_two_members_have_the_same_name(*, dead: bool) -> None:
     world = a_death() if dead else a_cluster(2, volumes=False, control_planes=3)
@@ -1131,6 +1159,7 @@ def test_no_etcd_member_is_removed_if_two_members_have_the_same_name(*, dead: bo
     assert told in [alert for alert, _ in world.alerts]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("control_planes", [3, 5])
 def test_an_etcd_alarm_blocks_joins_and_removals_that_depend_on_its_member(
     control_planes: int,
@@ -1158,6 +1187,7 @@ def test_an_unstarted_etcd_member_is_removed_before_the_one_of_a_dead_machine() 
     assert_whole(world)
 
 
+@pytest.mark.slow
 def test_snapshots_go_on_while_the_group_is_paused() -> None:
     world = a_cluster(2, volumes=False, control_planes=3)
     world.pauses[CONTROL_PLANES] = pause(CONTROL_PLANES, minutes=6 * 60)
@@ -1185,6 +1215,7 @@ def test_snapshots_go_on_while_a_failed_join_has_to_stay_for_the_quorum() -> Non
     assert len(world.snapshots) >= 5
 
 
+@pytest.mark.slow
 def test_while_the_minter_refuses_a_machine_certificates_are_uploaded_at_most_once_a_minute() -> (
     None
 ):
@@ -1325,6 +1356,7 @@ def test_another_snapshot_is_taken_if_a_machine_dies_during_the_first() -> None:
     assert_has_one_of_now(world)
 
 
+@pytest.mark.slow
 def test_a_refused_replacement_gets_no_token_and_leaves_etcd_as_it_is() -> None:
     world = a_death()
     world.refused = {
@@ -1339,6 +1371,7 @@ def test_a_refused_replacement_gets_no_token_and_leaves_etcd_as_it_is() -> None:
     assert_whole(world)
 
 
+@pytest.mark.slow
 def test_a_replacement_with_an_older_kubeadm_is_reported_and_given_up_at_its_deadline() -> None:
     older = (
         "its image ami-1 has Kubernetes v1.35.9, the API server v1.36.3; the group needs an "
@@ -1435,6 +1468,7 @@ def test_a_control_plane_in_service_without_an_etcd_member_is_reported() -> None
     assert text.startswith(f"{SECOND}: ")
 
 
+@pytest.mark.slow
 def test_a_replacement_that_waits_for_a_machine_without_a_member_names_that_machine() -> None:
     world = a_cluster(2, volumes=False, control_planes=3)
     del world.etcd[member_of(world, SECOND) or ""]
@@ -1454,6 +1488,7 @@ def test_a_control_plane_that_the_load_balancer_cannot_reach_for_long_is_reporte
     assert text.startswith(f"{SECOND}: ")
 
 
+@pytest.mark.slow
 def test_certificates_that_cannot_be_deleted_when_their_machine_has_joined_are_deleted_later() -> (
     None
 ):

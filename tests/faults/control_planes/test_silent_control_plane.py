@@ -60,6 +60,7 @@ def test_the_authorities_are_saved_without_an_alert_if_the_first_machine_asked_g
     assert cluster.alerts == ["zone-impaired"]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("is_dark", [True, False])
 def test_the_upkeep_alerts_only_about_a_machine_whose_member_answers(is_dark):
     cluster = expiring(ZonalCluster(), 300)

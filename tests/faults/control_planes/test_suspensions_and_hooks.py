@@ -60,6 +60,7 @@ def end_in_hook(cluster, machines, state=InstanceState.TERMINATED):
         cluster.world.instances[one] = replace(cluster.world.instances[one], state=state)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("has_tag", [True, False])
 @pytest.mark.parametrize("machines", [(FIRST,), (FIRST, SECOND, THIRD)])
 def test_a_lost_quorum_ends_regrows_suspension_of_launches(machines, has_tag):

@@ -119,6 +119,7 @@ def test_each_path_terminates_if_only_an_unrelated_process_is_suspended(path):
     assert path(suspends("AZRebalance")).done("replace") == [SECOND]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("restriction", RESTRICTIONS)
 def test_no_path_terminates_against_a_restriction(restriction):
     for path in PATHS.values():

@@ -151,6 +151,7 @@ def test_the_operator_is_not_told_to_replace_a_control_plane_that_regrow_may_not
     assert_keeps_its_data(text)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("dies", "cause"),
     [
@@ -217,6 +218,7 @@ def test_failing_status_checks_blame_the_machine_and_not_its_etcd() -> None:
     assert taken(world, SECOND)[:1] == ["replace"]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("hours", [1, pytest.param(6, marks=pytest.mark.before_release)])
 def test_the_only_control_plane_is_never_rebooted_or_replaced_but_reported(hours: int) -> None:
     world = a_plane(1)
@@ -229,6 +231,7 @@ def test_the_only_control_plane_is_never_rebooted_or_replaced_but_reported(hours
     )
 
 
+@pytest.mark.slow
 def test_neither_of_two_control_planes_is_rebooted_or_replaced() -> None:
     world = a_plane(2)
     world.silent[FIRST] = world.now
@@ -238,6 +241,7 @@ def test_neither_of_two_control_planes_is_rebooted_or_replaced() -> None:
     assert any("cannot be rebooted or replaced now" in text for _, text in world.alerts)
 
 
+@pytest.mark.slow
 def test_no_control_plane_is_rebooted_while_another_etcd_member_is_unhealthy() -> None:
     world = a_plane()
     third = etcd_member(0xC3).id
@@ -256,6 +260,7 @@ def test_no_control_plane_is_rebooted_while_another_etcd_member_is_unhealthy() -
     assert taken(world, SECOND) == ["reboot", "replace"]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("size", [3, 4, 5, 7])
 def test_no_control_plane_is_rebooted_if_etcd_would_lose_its_quorum(size: int) -> None:
     """etcd already has one more unhealthy member than it could tolerate during a reboot."""
@@ -295,6 +300,7 @@ def test_no_control_plane_is_rebooted_while_no_other_one_serves_the_api() -> Non
     assert any("no other healthy target" in text for _, text in world.alerts)
 
 
+@pytest.mark.slow
 def test_no_control_plane_is_rebooted_while_another_one_joins() -> None:
     world = a_plane()
     world.groups[CONTROL_PLANES] = replace(world.groups[CONTROL_PLANES], desired=4)
@@ -306,6 +312,7 @@ def test_no_control_plane_is_rebooted_while_another_one_joins() -> None:
     assert [what for what in tried(world) if what != "restart"] == []
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "method",
     [

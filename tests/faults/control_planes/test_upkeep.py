@@ -157,6 +157,7 @@ def test_a_machine_that_fails_is_tried_daily_and_does_not_hold_the_others():
     assert alerts_in_status(cluster) == []
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("fault", [Crash(), RetryableError("no answer")])
 @pytest.mark.parametrize("side", ["before", "after"])
 def test_a_fault_at_any_call_of_the_upkeep_renews_each_machine_once(side, fault):

@@ -155,6 +155,7 @@ def test_spot_events_about_an_on_demand_instance_change_nothing(
     assert (world.effects, world.history) == ([], [])
 
 
+@pytest.mark.slow
 @given(st.data())
 @settings(max_examples=25, deadline=None, suppress_health_check=[HealthCheck.too_slow])
 def test_announcements_in_any_order_and_number_cause_one_drain(data: st.DataObject) -> None:

@@ -11,6 +11,7 @@ from tests.model.builders import machine
 from tests.model.worlds import a_cluster, schedule
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("workers", [2, 3, 10])
 def test_at_least_half_of_the_workers_stay_schedulable_until_all_are_rebooted(workers):
     world = a_cluster(workers)

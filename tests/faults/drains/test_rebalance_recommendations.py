@@ -59,6 +59,7 @@ def changes(world: World) -> Counter[tuple[str, str]]:
     return Counter(effect for effect in world.effects if effect[0] in ("cordon", "restore"))
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("chosen", [SETTINGS, DRAINING], ids=["cordon", "drain"])
 @pytest.mark.parametrize("workers", [1, 2, 3, 4, 7])
 def test_half_of_the_workers_stay_schedulable_if_aws_recommends_to_replace_all(
@@ -100,6 +101,7 @@ def test_all_advised_spot_workers_are_cordoned_if_as_many_others_accept_pods() -
     assert closed(world) == {ONE, TWO}
 
 
+@pytest.mark.slow
 @given(st.integers(2, 5).flatmap(lambda workers: st.permutations([*range(1, workers + 1)] * 3)))
 @settings(max_examples=150, deadline=None)
 def test_passes_in_any_order_never_cordon_more_than_half_of_the_workers(order: list[int]) -> None:

@@ -107,6 +107,7 @@ def test_the_history_says_what_a_drain_waits_for_although_functions_are_killed()
     )
 
 
+@pytest.mark.slow
 def test_a_drain_ends_at_its_deadline_and_an_alert_names_the_remaining_pod() -> None:
     world = a_scale_in()
     world.budgeted.add("web-1-0")
@@ -118,6 +119,7 @@ def test_a_drain_ends_at_its_deadline_and_an_alert_names_the_remaining_pod() -> 
     assert "web-1-0" in text
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("cancelled", [False, True])
 def test_a_lifecycle_hook_long_after_a_drain_for_maintenance_gets_its_full_time(
     *, cancelled: bool
@@ -194,6 +196,7 @@ def test_a_paused_machine_is_not_drained_and_its_hook_waits_for_the_end_of_the_p
     assert_left(world)
 
 
+@pytest.mark.slow
 def test_no_lifecycle_hook_times_out_during_a_long_outage_of_the_api_server() -> None:
     world = a_scale_in()
 
@@ -226,6 +229,7 @@ def test_a_machine_is_released_although_its_join_token_cannot_be_deleted() -> No
     assert not world.joins[ONE].is_open
 
 
+@pytest.mark.slow
 def test_a_machine_is_released_at_its_deadline_although_the_alert_cannot_be_sent() -> None:
     world = a_scale_in()
     world.budgeted.add("web-1-0")

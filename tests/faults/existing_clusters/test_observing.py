@@ -36,6 +36,7 @@ def a_troubled_cluster() -> World:
     return world
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("mode", "value"),
     [
@@ -137,6 +138,7 @@ def test_no_pass_runs_for_the_node_of_a_machine_that_regrow_does_not_manage() ->
     assert (world.alerts, world.effects) == ([], [])
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("mode", "value", "expected"),
     [(Mode.BY_GROUP, "heal", True), (Mode.BY_GROUP, "observe", False), (Mode.HEAL, None, True)],

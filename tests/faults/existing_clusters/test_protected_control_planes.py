@@ -265,6 +265,7 @@ def test_a_scale_in_drains_the_machine_and_removes_its_member(leaving: InstanceI
     assert not cluster.world.alerts
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("outside_group", [(), (FIRST,)])
 def test_the_second_leaving_machine_waits_for_a_replacement(
     outside_group: tuple[InstanceId, ...],
@@ -349,6 +350,7 @@ def is_replaced(cluster: Protected) -> bool:
     return NEW in cluster.voters() and cluster.is_whole()
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("offset", range(_CASES))
 @pytest.mark.parametrize("fault", ["crash before", "crash after", "lost answer"])
 @pytest.mark.parametrize("story", STORIES)

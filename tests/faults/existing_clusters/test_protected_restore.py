@@ -28,6 +28,7 @@ from tests.model.world import Crash
 from tests.model.worlds import CONTROL_PLANES, leave_group, listed_as
 
 
+@pytest.mark.slow
 def test_regrow_only_reports_the_loss_whatever_its_setting_says() -> None:
     cluster = Protected.at(HEAL)
     cluster.drive.settings = installed("heal", REGROW_RESTORE="snapshot")
@@ -151,6 +152,7 @@ def _changing_calls() -> list[int]:
 _CASES = 30
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("offset", range(_CASES))
 def test_a_crash_after_any_call_of_the_restore_does_no_harm(offset: int) -> None:
     assert len(_changing_calls()) >= _CASES

@@ -47,6 +47,7 @@ def suspended(cluster):
     return cluster.world.groups[CONTROL_PLANES].suspended_processes
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("asked", [{"do": "renew"}, {"do": "replace", "machine": FIRST}])
 def test_the_only_control_plane_ends_only_after_a_second_one_votes(asked):
     cluster = protected(1, joins=False)
@@ -81,6 +82,7 @@ def test_a_created_group_that_has_lost_its_retention_keeps_its_only_control_plan
         command(cluster, do="replace", machine=FIRST)
 
 
+@pytest.mark.slow
 def test_a_second_replacement_waits_for_the_first_successor():
     cluster = protected(3, joins=False)
     command(cluster, do="replace", machine=SECOND)
@@ -94,6 +96,7 @@ def test_a_second_replacement_waits_for_the_first_successor():
     assert command(cluster, do="replace", machine=THIRD)["did"] == "replace"
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("is_paused", [False, True])
 def test_a_held_voter_leaves_etcd_before_its_hook_ends(is_paused):
     cluster = protected(3, joins=False)
@@ -125,6 +128,7 @@ def refreshing(*, joins):
     return cluster
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("joins", [True, False])
 def test_a_refresh_is_suspended_until_the_successor_votes(joins):
     cluster = refreshing(joins=joins)
@@ -170,6 +174,7 @@ def test_a_maximum_instance_lifetime_causes_an_alert(has_lifetime):
     assert ("--max-instance-lifetime 0" in str(cluster.world.alerts)) is has_lifetime
 
 
+@pytest.mark.slow
 def test_a_renewal_fails_when_a_successor_in_service_never_joins():
     cluster = protected(3, joins=False)
     command(cluster, do="renew")
@@ -279,6 +284,7 @@ def test_the_second_hook_of_a_retained_control_plane_is_completed():
     assert cluster.done("remove member") == [THIRD]
 
 
+@pytest.mark.slow
 def test_explain_shows_that_a_held_voter_leaves_before_its_hook_ends():
     cluster = protected(3, joins=False)
     group_terminates(cluster, SECOND, THIRD)

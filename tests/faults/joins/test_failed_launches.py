@@ -63,6 +63,7 @@ def test_workers_that_a_pause_has_held_make_way_at_once_if_mint_refuses_them():
     assert (cluster.done("suspend launch"), cluster.world.violations) == ([], [])
 
 
+@pytest.mark.slow
 def test_their_successors_count_if_mint_refuses_them_too():
     cluster = after_a_pause_with_three_refused_workers()
     cluster.world.before = lambda _: refuse_launches(cluster)
@@ -72,6 +73,7 @@ def test_their_successors_count_if_mint_refuses_them_too():
     assert "join-refused" in cluster.alerts
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("template", [OLD, NEWER])
 @pytest.mark.parametrize("group", [WORKERS, CONTROL_PLANES])
 def test_a_failure_counts_only_if_the_group_still_launches_that_template(group, template):
@@ -88,6 +90,7 @@ def test_a_failure_counts_only_if_the_group_still_launches_that_template(group, 
     assert "launch-failed" in cluster.alerts
 
 
+@pytest.mark.slow
 def test_failed_launches_of_control_planes_never_put_the_majority_into_one_zone():
     cluster = zonal_cluster()
     fail_launches(cluster)
@@ -101,6 +104,7 @@ def test_failed_launches_of_control_planes_never_put_the_majority_into_one_zone(
     assert cluster.spread(CONTROL_PLANES) == {A: 1, B: 1, C: 1}
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("template", "is_blamed"), [(None, True), (NEWER, False)])
 def test_a_zone_is_blamed_only_for_a_template_that_has_worked(template, is_blamed):
     cluster = zonal_cluster(9)
@@ -137,6 +141,7 @@ def test_failures_in_a_zone_that_the_group_avoids_by_now_suspend_nothing(avoided
     assert len(shifts(cluster)) == 1
 
 
+@pytest.mark.slow
 def test_a_refused_control_plane_keeps_its_turn_after_a_pause():
     """Only a plan may end a control plane, because `without_loss` checks it."""
     cluster = Cluster.of(3, ASK)

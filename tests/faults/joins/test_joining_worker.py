@@ -121,6 +121,7 @@ def out_of_reach(service: str) -> Callable[[Call], None]:
     return away
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("what", ["kubernetes", "table", "ec2", "a pause"])
 def test_all_launches_join_after_an_outage_or_a_pause_of_twenty_minutes(what: str) -> None:
     world = a_cluster()
@@ -343,6 +344,7 @@ def test_a_function_killed_while_it_gives_a_launch_up_loses_neither_boot_log_nor
     assert world.consoles[NEW] in told[0]
 
 
+@pytest.mark.slow
 def test_three_failed_launches_in_a_row_suspend_launches_for_a_time_with_one_alert() -> None:
     world = a_launch()
     never_joining(world)

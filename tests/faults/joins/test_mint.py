@@ -276,6 +276,7 @@ def test_one_of_two_calls_at_once_creates_the_token_and_the_other_waits() -> Non
         assert_one_token_and_its_bundle(world)
 
 
+@pytest.mark.slow
 @settings(max_examples=150, deadline=None)
 @given(
     st.sampled_from(SCENES),

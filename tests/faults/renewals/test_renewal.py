@@ -202,6 +202,7 @@ def test_a_budget_that_allows_no_eviction_is_named_and_delays_the_start() -> Non
     assert scene.old_left() == []
 
 
+@pytest.mark.slow
 def test_a_budget_is_checked_again_before_each_worker() -> None:
     scene = with_held_worker(outdated_cluster())
     scene.world.budgeted.add("web-2")
@@ -303,6 +304,7 @@ def test_a_pause_cancels_the_refresh_and_the_renewal_continues_after_it() -> Non
     assert (scene.old_left(), scene.protected()) == ([THREE], [])
 
 
+@pytest.mark.slow
 def test_an_unhealthy_old_worker_is_repaired_first() -> None:
     scene = with_held_worker(aged_cluster())
     scene.world.silent[THREE] = scene.world.now
@@ -380,6 +382,7 @@ def with_denied_start() -> Renewing:
     return scene
 
 
+@pytest.mark.slow
 def test_after_a_denied_start_the_operator_starts_the_refresh_and_regrow_paces_it() -> None:
     scene = with_denied_start()
     scene.run(minutes(50))
@@ -398,6 +401,7 @@ def test_after_a_denied_start_the_operator_starts_the_refresh_and_regrow_paces_i
     assert (scene.most_unready, scene.protected(), alerts_in_status(scene)) == (1, [], [])
 
 
+@pytest.mark.slow
 def test_a_denied_start_is_undone_after_an_hour_and_reported_with_its_error() -> None:
     scene = with_denied_start()
     scene.run_to_rest(minutes(65))
@@ -436,6 +440,7 @@ def test_a_group_that_is_only_observed_from_now_on_gets_the_commands_to_cancel()
     assert ("cancel refresh", WORKERS) not in scene.world.effects
 
 
+@pytest.mark.slow
 def test_a_window_that_closes_does_not_hide_pods_that_never_start() -> None:
     scene = outdated_cluster()
     scene.successors_start = False
@@ -458,6 +463,7 @@ def test_one_successor_does_not_stand_for_the_pods_of_two_workers() -> None:
     scene.run_until(lambda: not scene.old_left())
 
 
+@pytest.mark.slow
 def test_a_blocked_drain_does_not_block_the_repair_of_a_protected_worker() -> None:
     scene = aged_cluster()
     scene.request()

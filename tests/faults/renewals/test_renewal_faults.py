@@ -123,6 +123,7 @@ FAULTS = {
 }
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("name", STORIES)
 @pytest.mark.parametrize("fault", FAULTS)
 @pytest.mark.parametrize("part", range(SLICES))

@@ -145,6 +145,7 @@ def test_a_renewal_waits_while_volumes_cannot_be_read():
     assert scene.old_left() == []
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("tags", [{}, {"renew_percent": "100"}])
 def test_disposable_volumes_go_one_at_a_time_each_after_its_replica_is_ready(tags):
     scene, sets = with_replicas(ONE, TWO, THREE, local_volumes="disposable", **tags)

@@ -43,6 +43,7 @@ def test_a_single_control_plane_leaves_after_its_successor_votes() -> None:
     assert (len(scene.world.etcd), scene.alerts) == (1, [])
 
 
+@pytest.mark.slow
 def test_a_control_plane_that_does_not_join_stops_the_workers_too() -> None:
     scene = all_outdated()
     scene.new_workers_join = False
@@ -87,6 +88,7 @@ def test_a_stop_lets_the_running_replacement_finish() -> None:
     assert scene.old_left(CONTROL_PLANES) == [FIRST, THIRD]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("size", "stay"), [(1, [FIRST]), (3, [FIRST, THIRD])])
 def test_a_successor_with_a_wrong_flag_votes_but_costs_no_further_control_plane(size, stay):
     scene = all_outdated(size)

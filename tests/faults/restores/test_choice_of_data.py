@@ -49,6 +49,7 @@ def go_back(cluster, at):
     return remedy
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("fault", ["damaged", "deleted"])
 def test_a_snapshot_that_fails_is_not_offered_again_and_the_operator_decides(fault):
     cluster = running()
@@ -89,6 +90,7 @@ def test_the_snapshot_before_one_without_kubeadms_configuration_is_offered():
     cluster.recover()
 
 
+@pytest.mark.slow
 def test_snapshots_that_the_operator_has_rejected_are_not_offered_after_another_loss():
     cluster = running()
     world = cluster.world
@@ -114,6 +116,7 @@ def test_a_survivor_whose_database_was_repaired_beats_an_older_snapshot():
     cluster.assert_restored_from(repaired, number=2)
 
 
+@pytest.mark.slow
 def test_no_restore_begins_below_a_revision_that_clients_have_seen():
     cluster = running()
     world = cluster.world
@@ -126,6 +129,7 @@ def test_no_restore_begins_below_a_revision_that_clients_have_seen():
         cluster.recover()
 
 
+@pytest.mark.slow
 def test_a_second_choice_ends_the_rejection_of_that_snapshot():
     cluster = running()
     world = cluster.world
@@ -138,6 +142,7 @@ def test_a_second_choice_ends_the_rejection_of_that_snapshot():
     assert cluster.shown().snapshot.key == chosen["key"]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("has_survivor", [False, True])
 def test_with_a_new_table_the_bucket_is_searched_and_the_operator_decides(has_survivor):
     cluster = running()

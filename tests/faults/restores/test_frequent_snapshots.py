@@ -118,6 +118,7 @@ def test_a_frequent_snapshot_that_may_have_expired_is_not_offered(hours, suffix)
     assert shown.snapshot.key.endswith(suffix)
 
 
+@pytest.mark.slow
 def test_failing_snapshots_cause_one_alert_with_the_machines_error():
     cluster = running()
     assert cluster.alerts == []
@@ -151,6 +152,7 @@ def test_a_control_plane_is_saved_before_it_is_ended_on_purpose():
     assert cluster.world.snapshots[-1][0] >= asked_at
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("lost", [(THIRD,), ALL])
 def test_a_slow_or_failing_snapshot_delays_no_repair(lost):
     ends = set()

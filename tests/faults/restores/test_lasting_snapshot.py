@@ -75,6 +75,7 @@ def test_a_lasting_snapshot_follows_each_regular_one_and_only_two_stay(old_image
     assert len(world.disks.bucket) == 2
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("days", [31, 500])
 def test_the_operator_restores_long_after_the_loss_of_all_control_planes(days):
     cluster = saved_cluster(3)

@@ -221,6 +221,7 @@ def test_two_damaged_snapshots_in_a_row_speak_against_all_but_the_proven_ones():
     assert cluster.command(dry_run=True, at=at)["readiness"]["against_snapshot"] == []
 
 
+@pytest.mark.slow
 def test_a_machine_without_room_leaves_it_to_another_and_only_all_cause_an_alert():
     cluster = running()
     disks = cluster.world.disks
@@ -260,6 +261,7 @@ def test_a_dead_control_plane_is_replaced_first():
     assert cluster.world.disks.rehearsals.last.report.result is Result.POSTPONED
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("seconds", [1, 12, 24, 36])
 def test_the_clean_up_leaves_a_real_restore_its_access(seconds):
     cluster = running()

@@ -96,6 +96,7 @@ def test_an_instance_that_starts_late_has_ten_minutes_to_bring_the_quorum() -> N
     assert 10 * MINUTE <= cluster.world.now - started_at < 11 * MINUTE
 
 
+@pytest.mark.slow
 def test_a_stopped_minority_is_started_and_then_restored_from() -> None:
     cluster = Cluster.of(3, SURVIVOR)
     cluster.lose(SECOND, THIRD)
@@ -123,6 +124,7 @@ def test_one_survivor_of_three_keeps_every_write_that_it_had_applied(reboots: bo
     assert newest_snapshot(cluster).cluster == cluster.world.disks.cluster
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("ahead", "behind"), [(FIRST, SECOND), (SECOND, FIRST)])
 def test_of_two_survivors_of_five_the_one_that_lags_is_terminated(
     ahead: InstanceId, behind: InstanceId
@@ -280,6 +282,7 @@ def test_a_step_that_fails_once_is_repeated() -> None:
     assert cluster.done("begin thawing") == []
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("phase", [FREEZING, RESTORING])
 def test_a_step_that_fails_twice_puts_everything_back_and_waits_for_the_operator(
     phase: str,
@@ -300,6 +303,7 @@ def test_a_step_that_fails_twice_puts_everything_back_and_waits_for_the_operator
     cluster.assert_restored_from(before[0], number=2)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("phase", [RESTORING, RESTORED, STARTING])
 def test_if_the_chosen_machine_is_terminated_the_other_survivor_keeps_its_data(phase: str) -> None:
     cluster = two_survivors(Cluster.of(5, SURVIVOR))
@@ -376,6 +380,7 @@ def test_a_failing_snapshot_after_the_restore_keeps_no_replacement_out() -> None
     assert cluster.stage is Stage.DONE
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("lost", "state", "kind"),
     [

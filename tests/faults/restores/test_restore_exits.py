@@ -37,6 +37,7 @@ def silent_until(stage: Stage) -> Cluster:
     return cluster
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("reports_data", "end"), [(True, Stage.DONE), (False, Stage.FAILED)])
 def test_an_etcd_whose_api_was_started_by_hand_gets_no_thaw(reports_data: bool, end: Stage) -> None:
     cluster = silent_until(Stage.THAWING)
@@ -51,6 +52,7 @@ def test_an_etcd_whose_api_was_started_by_hand_gets_no_thaw(reports_data: bool, 
         assert "a freeze would delete" in cluster.shown().reason
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("returns_in", [Stage.THAWING, Stage.FAILED])
 def test_an_etcd_that_never_served_is_undone_and_can_be_restored_again(returns_in: Stage) -> None:
     cluster = silent_until(returns_in)
@@ -85,6 +87,7 @@ def test_a_stopped_restore_is_undone_until_the_api_starts(how: str, stage: Stage
     assert cluster.done("replace") + cluster.done("stop") == []
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("state", [InstanceState.STOPPED, InstanceState.TERMINATED])
 def test_after_a_stop_only_the_operator_begins_another_restore(state: InstanceState) -> None:
     cluster = Cluster.of(3, SURVIVOR)

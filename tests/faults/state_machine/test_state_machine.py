@@ -19,7 +19,6 @@ from tests.model.fakes import outside_of
 SEEDS_EACH = 10
 
 
-# conftest.py leaves all but a sample of these cases to `make test-all`.
 @pytest.mark.parametrize("first", range(0, 500, SEEDS_EACH))
 def test_random_clusters_keep_the_rules_and_recover(first):
     for seed in range(first, first + SEEDS_EACH):

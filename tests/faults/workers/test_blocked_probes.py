@@ -33,6 +33,7 @@ def done(world):
     return {what for what, _ in world.effects}
 
 
+@pytest.mark.slow
 @BLOCKED_OR_NOT
 def test_pods_are_neither_marked_nor_moved_however_long_the_lease_is_silent(is_blocked):
     world, drive = serving(is_blocked=is_blocked)
@@ -108,6 +109,7 @@ def silent_zone(workers, *, is_blocked):
     return cluster
 
 
+@pytest.mark.slow
 @BLOCKED_OR_NOT
 def test_blocked_probes_prove_no_zone_outage(is_blocked):
     cluster = silent_zone(9, is_blocked=is_blocked)
@@ -116,6 +118,7 @@ def test_blocked_probes_prove_no_zone_outage(is_blocked):
     assert ("delete pod" in done(cluster.world)) is not is_blocked
 
 
+@pytest.mark.slow
 def test_nothing_is_repaired_in_a_zone_of_two_whose_outage_blocked_probes_may_hide():
     cluster = silent_zone(3, is_blocked=True)
     world = cluster.world

@@ -267,6 +267,7 @@ LOOKS = st.lists(
 )
 
 
+@pytest.mark.slow
 @given(st.data(), LOOKS)
 @settings(max_examples=40, deadline=None, suppress_health_check=[HealthCheck.too_slow])
 def test_reconcile_requests_in_any_order_and_number_have_the_same_outcome(

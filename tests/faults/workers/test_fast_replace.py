@@ -179,6 +179,7 @@ def test_status_checks_are_read_often_only_if_allowed_and_only_for_minutes(tags,
     assert reads_within(5 * MINUTE) <= 2 * 5 + 2
 
 
+@pytest.mark.slow
 def test_a_crash_at_any_call_of_the_replacement_still_replaces_the_host_once():
     world, drive = dying()
     seconds_until(TERMINATED, world, drive)

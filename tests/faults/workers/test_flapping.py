@@ -55,6 +55,7 @@ def alerts(world):
     return [name.split()[0] for name, _ in world.alerts]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("fault", "rhythm"),
     [(not_ready, {}), (silent, {}), (silent, {"down_s": 175, "up_s": 1}), (gpu_fault, {})],
@@ -85,6 +86,7 @@ def test_one_long_failure_is_no_flapping(fault):
     assert alerts(world) == ["repair-exhausted"]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("fault", [not_ready, silent])
 def test_a_cluster_of_init_takes_one_repair_step_after_another(fault):
     world = cluster()
@@ -145,6 +147,7 @@ def test_a_blocked_drain_ends_when_the_flapping_is_over():
     assert not world.nodes[ONE].unschedulable
 
 
+@pytest.mark.slow
 def test_a_blocked_drain_is_given_up_with_an_alert_and_not_tried_again_for_hours():
     world = cluster(ALLOWED | GPU_RULE)
     keep_a_pod(world)
@@ -154,6 +157,7 @@ def test_a_blocked_drain_is_given_up_with_an_alert_and_not_tried_again_for_hours
     assert alerts(world) == ["node-flapping", "repair-exhausted"]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("fault", [not_ready, silent])
 @pytest.mark.parametrize("step", ["reboot", "replace"])
 def test_a_flapping_worker_is_drained_and_repaired_only_while_its_kubelet_answers(fault, step):
@@ -170,6 +174,7 @@ def test_a_flapping_worker_is_drained_and_repaired_only_while_its_kubelet_answer
     assert world.violations == []
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("fault", [not_ready, silent])
 def test_a_pdb_at_zero_keeps_a_flapping_worker_and_an_alert_names_it(fault):
     world = cluster(ALLOWED | {REPAIR_SILENT_TAG: "reboot replace"})
@@ -196,6 +201,7 @@ def test_a_flapping_worker_that_stays_down_is_repaired_in_spite_of_its_pdb():
     assert run(world, silent, 5, down_s=3600) == ["reboot"]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("steps", "taken"), [("replace", ["replace"]), ("none", [])])
 def test_a_step_that_was_due_is_not_taken_after_the_operator_has_removed_it(steps, taken):
     world = cluster(ALLOWED | {REPAIR_SILENT_TAG: "replace"})
@@ -224,6 +230,7 @@ def test_planned_reboots_are_no_flapping():
     assert (run(world, silent, 30), world.alerts) == ([], [])
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("control_planes", [1, 3])
 def test_a_flapping_control_plane_is_only_reported(control_planes):
     world = cluster(ALLOWED, control_planes=control_planes)
@@ -231,6 +238,7 @@ def test_a_flapping_control_plane_is_only_reported(control_planes):
     assert alerts(world) == ["node-flapping"]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("leases", [False, True])
 @pytest.mark.parametrize("count", [2, 5])
 def test_a_cause_of_many_machines_gives_one_alert_and_no_repair(count, leases):
@@ -255,6 +263,7 @@ def test_the_table_keeps_the_count(flapping):
     assert repair_record_of({"sk": ONE, **without_none(repair_record_attributes(record))}) == record
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("count", "is_repaired"), [(1, True), (3, False)])
 def test_machines_that_flap_in_turn_are_not_repaired(count, is_repaired):
     def in_turn(world, one, *_):

@@ -33,6 +33,7 @@ def forget(world: World, dead: InstanceId, *, all_of_it: bool) -> None:
         world.instances[dead] = replace(world.instances[dead], tags={})
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("paused", "all_of_it"), [(CLUSTER, True), (CONTROL_PLANES, False)])
 def test_the_learner_of_a_control_plane_that_died_during_a_pause_is_removed_after_it(
     paused: str, *, all_of_it: bool
@@ -53,6 +54,7 @@ def test_the_learner_of_a_control_plane_that_died_during_a_pause_is_removed_afte
     assert (world.cases, world.violations) == ({}, [])
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("all_of_it", [False, True])
 def test_the_case_of_a_worker_that_was_never_ready_ends_with_its_group(*, all_of_it: bool) -> None:
     world = a_cluster(2, volumes=False)

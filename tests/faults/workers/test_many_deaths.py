@@ -35,6 +35,7 @@ def assert_healed(world: World) -> None:
     assert sum(what == "delete node" for what, _ in world.effects) == len(DEAD)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("state", [InstanceState.TERMINATED, InstanceState.STOPPED])
 def test_proven_deaths_are_all_tainted_in_their_first_pass(state: InstanceState) -> None:
     world = deaths(state)

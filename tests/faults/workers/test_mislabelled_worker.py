@@ -40,6 +40,7 @@ def assert_left_alone(world: World, *workers: InstanceId) -> None:
     assert world.violations == []
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("dead", [FIRST, SECOND, THIRD])
 @pytest.mark.parametrize("labelled", [(ONE,), (ONE, TWO)])
 def test_a_dead_control_plane_is_replaced_beside_a_worker_with_its_label(
@@ -54,6 +55,7 @@ def test_a_dead_control_plane_is_replaced_beside_a_worker_with_its_label(
     assert_left_alone(world, *labelled)
 
 
+@pytest.mark.slow
 def test_a_worker_with_the_control_plane_label_is_reported_once_a_day() -> None:
     world = with_label(ONE)
     run_for(world, timedelta(hours=3))

@@ -150,6 +150,7 @@ def test_launches_that_regrow_suspended_are_resumed_only_after_the_groups_pause(
     assert world.effects == [("resume launch", WORKERS)]
 
 
+@pytest.mark.slow
 def test_a_dead_control_plane_stays_registered_until_the_pause_of_its_group_ends() -> None:
     world = a_cluster(2, volumes=False, control_planes=3)
     first = world.groups[CONTROL_PLANES].members[0].id

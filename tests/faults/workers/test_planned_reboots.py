@@ -83,6 +83,7 @@ def test_regrows_own_reboot_of_a_metal_machine_gets_half_an_hour_too():
     assert repairs(world) == ["reboot", "replace"]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("instance_type", "is_given_up"), [("m5.metal", False), ("m5.large", True)]
 )
@@ -99,6 +100,7 @@ def test_a_metal_worker_may_take_twenty_minutes_to_join(instance_type, is_given_
     assert (new in world.nodes) is not is_given_up
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("weights", [(1,) * 5, (16,) * 5, (16, 16, 4, 4, 4), (4, 4, 16, 16, 16)])
 def test_weights_do_not_raise_the_limit_of_machines_that_a_group_may_lack(weights):
     world = a_cluster(5, volumes=False)

@@ -178,6 +178,7 @@ def keep(world, one, by):
         add_volume(world, f"data-{one}", NODE_LABEL, one)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("by", [None, "pdb", "pod", "node", "volume"])
 def test_the_return_takes_an_older_worker_if_the_newest_must_stay(by):
     scene, _ = replaced_elsewhere(3)

@@ -67,6 +67,7 @@ def test_a_node_that_the_new_machine_has_taken_over_stays_with_its_pods(
     assert world.records[NEW].node_name == name
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("provider_id", ["", DEAD_ONES])
 def test_a_node_is_left_alone_until_the_new_machine_has_joined(provider_id: str) -> None:
     world, name = a_death(provider_id)
@@ -88,6 +89,7 @@ def silence(world: World, name: str, noticed_after: timedelta = LEASE_TIMEOUT) -
     world.nodes[name] = replace(world.nodes[name], ready=False, conditions=(silent,))
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("provider_id", "falls_silent"), [("", False), (DEAD_ONES, True)])
 def test_a_machine_whose_clock_is_wrong_keeps_the_node_that_it_has_taken_over(
     provider_id: str, *, falls_silent: bool

@@ -279,6 +279,7 @@ def test_a_host_that_stays_silent_stops_costing_reads_of_the_cluster():
     assert not any(what == "leases" for what, _ in world.told)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("fault", [Crash(), RetryableError("no answer")])
 @pytest.mark.parametrize("when", ["before", "after"])
 def test_the_pod_moves_whichever_call_fails(fault, when):

@@ -47,6 +47,7 @@ def renewed(scene):
     return scene.renewal
 
 
+@pytest.mark.slow
 def test_a_renewal_waits_for_a_taint_that_goes():
     scene = outdated_cluster()
     taint_new_nodes(scene, minutes(3))
@@ -127,6 +128,7 @@ def test_a_protection_that_the_operator_sets_after_regrows_has_ended_stays():
     assert scene.protected() == scene.old_left() == [ONE]
 
 
+@pytest.mark.slow
 def test_the_time_for_a_taint_begins_when_it_is_first_in_the_way():
     scene = outdated_cluster(3)
     world = scene.world

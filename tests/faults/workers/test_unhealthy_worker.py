@@ -224,6 +224,7 @@ def test_the_sweep_continues_a_repair_if_every_other_reconcile_request_is_lost(n
     STORIES[name](world)
 
 
+@pytest.mark.slow
 @given(st.data())
 @settings(max_examples=15, deadline=None, suppress_health_check=[HealthCheck.too_slow])
 def test_reconcile_requests_in_any_order_and_number_cause_one_replacement(
@@ -360,6 +361,7 @@ def test_a_machine_that_is_well_again_when_the_api_server_comes_back_is_not_repl
     assert rungs(world)[-1] == "reboot"
 
 
+@pytest.mark.slow
 def test_a_group_that_gets_no_new_machines_keeps_those_it_has() -> None:
     """EC2 may have no capacity. Replacing one machine after another would then empty the group."""
     world = a_pool()
@@ -514,6 +516,7 @@ def test_a_kubelet_that_flaps_below_the_thresholds_for_a_day_is_only_reported(
     ] == []
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "off", [-MINUTE, -10 * MINUTE, timedelta(days=-365), MINUTE, timedelta(hours=1)]
 )
@@ -639,6 +642,7 @@ def test_a_replacement_that_never_arrives_is_reported_and_requested_again_after_
     assert_replaced(world)
 
 
+@pytest.mark.slow
 def test_at_most_three_workers_are_replaced_in_an_hour() -> None:
     world = a_cluster(30, pods_each=0, volumes=False)
     replaced_at = []

@@ -45,6 +45,7 @@ def is_whole(cluster, dead):
     return voters == 3 and cluster.is_at_rest and set(dead).isdisjoint(cluster.world.nodes)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("was_dark", [False, True])
 def test_two_dead_hosts_are_repaired_if_the_third_machine_of_their_zone_answers(was_dark):
     cluster = ZonalCluster()
@@ -62,6 +63,7 @@ def test_two_dead_hosts_are_repaired_if_the_third_machine_of_their_zone_answers(
     assert cluster.world.violations == []
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("flapping", [1, 2])
 def test_a_dead_host_waits_while_all_other_machines_of_its_zone_fail_again_and_again(flapping):
     cluster = ZonalCluster()
@@ -78,6 +80,7 @@ def test_a_dead_host_waits_while_all_other_machines_of_its_zone_fail_again_and_a
     assert cluster.time_until(lambda: is_whole(cluster, [plane])) <= 10 * MINUTE
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("checks_fail_after_s", [0, 60, 120])
 def test_workers_leave_a_half_dark_zone_however_early_its_status_checks_fail(checks_fail_after_s):
     cluster = ZonalCluster()
@@ -92,6 +95,7 @@ def test_workers_leave_a_half_dark_zone_however_early_its_status_checks_fail(che
     assert (cluster.alerts, world.violations) == (["zone-impaired"], [])
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("obstacle", ["pause", "refused shift"])
 def test_workers_that_count_as_dead_hosts_by_now_still_leave_their_impaired_zone(obstacle):
     cluster = ZonalCluster()
@@ -136,6 +140,7 @@ def test_a_failed_read_of_the_status_checks_does_not_delay_the_repair_of_dead_ho
     assert cluster.time_until(lambda: is_whole(cluster, [plane, worker])) <= 16 * MINUTE
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("checks", ["unknown", "pass", "fail"])
 def test_a_zone_that_goes_mostly_dark_again_stays_avoided_unless_ec2_blames_its_hosts(checks):
     cluster = ZonalCluster(9)
@@ -175,6 +180,7 @@ def test_a_machine_stays_a_dead_host_only_while_the_same_silence_lasts(dead_for_
     assert world.zones.record.is_dark == (dead_for_min > 6)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("ec2_answers", [False, True])
 def test_machines_of_a_dark_zone_count_as_dead_hosts_only_once_ec2_has_blamed_them(ec2_answers):
     cluster = ZonalCluster()
@@ -185,6 +191,7 @@ def test_machines_of_a_dark_zone_count_as_dead_hosts_only_once_ec2_has_blamed_th
     assert bool(shifted(cluster)) == cluster.all_run([plane, worker]) == (not ec2_answers)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("tag", "checks", "is_terminated"),
     [
@@ -261,6 +268,7 @@ def test_workers_whose_reboot_a_person_has_announced_do_not_impair_their_zone(an
     assert ("zone-impaired" in cluster.alerts) == bool(shifted(cluster)) == (announcement is None)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("announcement", ["cordon", "pause"])
 @pytest.mark.parametrize(
     ("workers", "announced"), [(3, slice(0, 1)), (3, slice(1, 2)), (6, slice(1, 3))]

@@ -55,6 +55,7 @@ def test_a_group_of_fixed_size_loses_no_worker_and_its_alert_names_the_way_back(
     assert group(cluster).suspended_processes == set(suspended)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("sizes", [{}, {"max_size": 6}, {"min_size": 6, "max_size": 7}])
 def test_workers_return_without_any_end_if_their_replacements_never_came(sizes):
     cluster = ZonalCluster()
@@ -67,6 +68,7 @@ def test_workers_return_without_any_end_if_their_replacements_never_came(sizes):
     assert (cluster.serving(), cluster.done("replace")) == (cluster.workers, [])
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("fault", [None, "before", "after"])
 @pytest.mark.parametrize(("workers", "returning"), [(3, 1), (6, 2)])
 def test_a_scale_out_loses_one_step_for_each_worker_that_returns(workers, returning, fault):
@@ -88,6 +90,7 @@ def test_a_scale_out_loses_one_step_for_each_worker_that_returns(workers, return
     assert (world.zones.record.needs_pass, cluster.alerts) == (False, ["zone-impaired"])
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("max_size", [6, 100])
 @pytest.mark.parametrize(
     "change", [{"unschedulable": True}, {"taints": (Taint("driver", "NoSchedule"),)}]
@@ -165,6 +168,7 @@ def scale_in(cluster, desired, **changes):
     cluster.run(MINUTE)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("workers", "desired", "max_size"), [(3, 0, 9), (6, 0, 9), (6, 0, 0), (6, 1, 9), (6, 2, 9)]
 )
@@ -212,6 +216,7 @@ def returned_beside_protected_workers(unprotected=0):
     return cluster
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("unprotected", [0, 1, 2])
 def test_an_alert_says_why_a_group_stays_larger(unprotected):
     cluster = returned_beside_protected_workers(unprotected)
@@ -223,6 +228,7 @@ def test_an_alert_says_why_a_group_stays_larger(unprotected):
         assert size == 6 or said in cluster.text_of("zone-group-larger")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("ending", ["a scale-in", "a higher minimum", "a day"])
 def test_the_alert_about_a_larger_group_clears_and_a_later_scale_out_does_not_revive_it(ending):
     cluster = returned_beside_protected_workers()

@@ -40,6 +40,7 @@ def with_unready_worker_in_standby(minutes_off):
     return cluster, worker
 
 
+@pytest.mark.slow
 @CLOCKS
 def test_a_worker_in_standby_is_terminated_after_ten_minutes_of_not_ready(minutes_off):
     cluster, worker = with_unready_worker_in_standby(minutes_off)
@@ -55,6 +56,7 @@ def test_the_wait_begins_again_if_the_worker_was_ready_between_two_passes():
     assert 10 * MINUTE <= waited <= 12 * MINUTE
 
 
+@pytest.mark.slow
 @CLOCKS
 def test_workers_that_are_not_ready_count_for_their_impaired_zone_for_an_hour(minutes_off):
     cluster = ZonalCluster()

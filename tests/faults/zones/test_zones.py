@@ -38,6 +38,7 @@ def avoided(cluster, group=WORKERS):
     return cluster.world.zones.avoided(cluster.world.groups[group].arn, cluster.world.now)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("workers", "spared"), [(3, 0), (6, 0), (12, 1)])
 def test_pods_and_capacity_leave_a_dark_zone_and_its_machines_stay_intact(workers, spared):
     cluster = ZonalCluster(workers)
@@ -68,6 +69,7 @@ def test_status_begins_with_the_zone_its_evidence_and_what_regrow_does():
     ]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("max_size", [6, 7, 100])
 def test_the_old_workers_return_with_their_zone(max_size):
     cluster, dark = replaced_elsewhere(max_size=max_size)
@@ -90,6 +92,7 @@ def test_a_worker_that_stays_silent_is_terminated_only_after_its_zone_is_back():
     assert not cluster.all_run([lost])
 
 
+@pytest.mark.slow
 def test_a_return_that_a_protection_holds_up_is_reported_after_an_hour():
     cluster, (lost, _) = replaced_elsewhere()
     members = cluster.world.groups[WORKERS].members
@@ -114,6 +117,7 @@ def test_a_worker_that_ec2_terminates_in_standby_is_cleaned_up_at_once():
     assert len(cluster.world.groups[WORKERS].members) == 7
 
 
+@pytest.mark.slow
 def test_a_flapping_zone_is_avoided_until_it_has_been_well_for_ten_minutes():
     cluster, dark = replaced_elsewhere()
     for _ in range(3):
@@ -227,6 +231,7 @@ def test_an_autoshift_serves_for_the_standby_and_delays_the_return():
     assert cluster.spread() == EVEN
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("may_shift", [True, False])
 def test_launches_that_fail_in_one_zone_shift_the_group_instead_of_suspending_it(may_shift):
     cluster = ZonalCluster(9)
@@ -279,6 +284,7 @@ CHANGES = (
 )  # fmt: skip
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("fault", [Crash(), RetryableError("no answer")], ids=repr)
 @pytest.mark.parametrize("when", ["before", "after"])
 @pytest.mark.parametrize("number", range(29))

@@ -126,12 +126,14 @@ def carry_out(step, functions, project):
     step(project, SimpleNamespace(client=clients.__getitem__), lambda _: None)
 
 
+@pytest.mark.slow
 def test_a_queue_mapping_that_aws_still_creates_is_deleted(tmp_path):
     functions = Lambda()
     carry_out(chalice_run.remove, functions, Project(tmp_path, "test"))
     assert not functions.mapped
 
 
+@pytest.mark.slow
 def test_a_function_that_aws_still_updates_is_deleted(tmp_path):
     functions = Lambda()
     carry_out(chalice_run.remove, functions, Project(tmp_path, "test"))

@@ -108,6 +108,7 @@ def test_whoever_decides_or_explains_may_read_volumes(
     assert account.bound()["regrow:read-workloads"] == readers
 
 
+@pytest.mark.slow
 def test_a_deployment_goes_on_without_the_optional_role_but_not_without_another() -> None:
     account = Account(tokens=("read",), refused="regrow:read-workloads")
     why, said = brought(account)

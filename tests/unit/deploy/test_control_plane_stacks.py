@@ -4,6 +4,8 @@ from __future__ import annotations
 
 import json
 
+import pytest
+
 from infra.node.upkeep.tasks import TASKS
 from regrow.aws.template_files import REMEDIATOR, resources
 from regrow.deploy.control_plane_stacks import control_planes_template, programs_template
@@ -11,6 +13,7 @@ from regrow.deploy.packaging.machine_programs import programs_hash
 from tests.unit.deploy.roles import who_may
 
 
+@pytest.mark.slow
 def test_the_programs_fit_into_a_template_without_a_bucket() -> None:
     assert len(programs_template("a" * 28)) <= 51_200  # CloudFormation user guide, "Quotas"
     assert len(control_planes_template("a" * 28, back_up_authorities=True)) <= 51_200

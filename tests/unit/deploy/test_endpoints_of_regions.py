@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import boto3
+import pytest
 from botocore.session import get_session
 from moto import mock_aws
 
@@ -40,6 +41,7 @@ def services_with_endpoints(region: str) -> set[str]:
         }
 
 
+@pytest.mark.slow
 def test_a_region_that_opened_since_2024_is_asked_for_no_endpoint_ec2messages() -> None:
     services = services_with_endpoints("ap-southeast-5")
     assert "com.amazonaws.ap-southeast-5.ssmmessages" in services

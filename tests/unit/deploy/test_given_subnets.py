@@ -81,6 +81,7 @@ def vpc() -> Iterator[Vpc]:
         yield Vpc(ec2, vpc_id, tuple(subnet["SubnetId"] for subnet in subnets))
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("address", ["10.5.1.3", "10.5.1.255", "10.5.2.9"])
 def test_an_api_address_that_is_not_usable_in_the_first_subnet_is_refused(vpc, address):
     vpc.route_through_nat()
@@ -99,6 +100,7 @@ def test_subnets_without_any_way_out_are_refused_until_the_vpc_has_endpoints(vpc
     vpc.check()
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "fields",
     [
@@ -133,6 +135,7 @@ def test_an_existing_cluster_is_only_warned_of_endpoints_that_its_machines_lack(
     assert warning.startswith("No endpoint of monitoring, s3, ssmmessages serves")
 
 
+@pytest.mark.slow
 def test_endpoints_that_no_name_or_route_leads_to_get_a_warning(vpc):
     for service in called_services(vpc.described()) - {"s3"}:
         vpc.add_endpoint(service, PrivateDnsEnabled=service != "sqs")
@@ -239,6 +242,7 @@ def test_subnets_of_another_account_are_taken_because_their_endpoints_are_invisi
     refuse_closed_subnets(["subnet-1"], "vpc-1", SharedRouteTables())
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("pods", ["11.0.0.0/16", "10.100.0.0/16", "10.5.0.0/16", "10.244.0.1/16"])
 def test_only_the_cluster_that_has_an_unfit_pod_cidr_may_keep_it(vpc, tmp_path, pods):
     """8a6e7b9 accepted any network. Its clusters must still be updated and removed."""

@@ -131,6 +131,7 @@ def test_what_kubectl_would_not_apply_is_refused(tmp_path, case):
         read(tmp_path, content)
 
 
+@pytest.mark.slow
 @pytest.mark.skipif(not shutil.which("kubectl"), reason="needs kubectl")
 def test_the_real_kubectl_reads_the_same_manifests(tmp_path, monkeypatch):
     def reads(content: bytes) -> bool:

@@ -133,7 +133,7 @@ def test_an_invalid_setting_is_refused_before_anything_is_deployed(
 
 
 @pytest.mark.parametrize("row", setting_rows.ALL, ids=lambda row: row.name)
-def test_every_setting_is_one_that_the_functions_read(row) -> None:
+def test_every_setting_is_one_that_the_functions_read(row):
     for name in filter(None, (row.name, row.older_name)):
         read = {
             Settings.from_env(GIVEN | read_settings([f"{name}={one}"])) for one in row.kind.samples

@@ -245,6 +245,7 @@ def with_slow_node(world: World, slow: InstanceId, until: Callable[[], bool]) ->
     return replace(outside_of(world), kubernetes=kubernetes, thread_pool=ThreadPoolExecutor)
 
 
+@pytest.mark.slow
 def test_the_messages_of_the_others_are_deleted_while_one_pass_hangs() -> None:
     world, messages = a_cluster(4), Received()
     ports = with_slow_node(world, ONE, lambda: messages.deletion.wait(PATIENCE_S))

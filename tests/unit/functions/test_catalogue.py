@@ -51,7 +51,7 @@ def test_the_defaults_of_the_tags_repair_as_a_group_without_tags() -> None:
 
 
 @pytest.mark.parametrize("row", RENAMED)
-def test_both_names_of_a_setting_work_but_must_not_disagree(row) -> None:
+def test_both_names_of_a_setting_work_but_must_not_disagree(row):
     newer, older = row.name, row.older_name
     value = next(sample for sample in row.kind.samples if sample != row.default_text)
     chosen = settings({newer: value})
@@ -62,7 +62,7 @@ def test_both_names_of_a_setting_work_but_must_not_disagree(row) -> None:
 
 
 @pytest.mark.parametrize("row", RENAMED)
-def test_a_wrong_value_is_reported_under_the_name_that_was_typed(row) -> None:
+def test_a_wrong_value_is_reported_under_the_name_that_was_typed(row):
     for name in (row.name, row.older_name):
         _, (error,) = Settings.of_choices({name: "wrong"})
         assert error.startswith(f"{name} is 'wrong'")

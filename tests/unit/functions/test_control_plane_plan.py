@@ -289,6 +289,7 @@ SEEN = st.builds(
 )
 
 
+@pytest.mark.slow
 @settings(max_examples=600, deadline=None)
 @given(SUBJECTS, SEEN)
 def test_no_plan_removes_a_member_against_the_quorum_rule(
@@ -311,6 +312,7 @@ def test_no_plan_removes_a_member_against_the_quorum_rule(
             assert isinstance(plan.steps[-1], BlockedByEtcd)
 
 
+@pytest.mark.slow
 @settings(max_examples=600, deadline=None)
 @given(SUBJECTS, SEEN)
 def test_node_and_hook_are_not_released_before_the_etcd_member_is_removed(
@@ -331,6 +333,7 @@ def test_node_and_hook_are_not_released_before_the_etcd_member_is_removed(
         assert steps.index(RemoveEtcdMember) < steps.index(type(ends[0]))
 
 
+@pytest.mark.slow
 @settings(max_examples=600, deadline=None)
 @given(SUBJECTS, SEEN)
 def test_only_a_healthy_voter_that_serves_requests_enters_service(

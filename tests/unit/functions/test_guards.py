@@ -636,6 +636,7 @@ AROUNDS = st.builds(
 ) | st.just(Unknown("not all could be seen"))
 
 
+@pytest.mark.slow
 @given(ANY, AROUNDS, st.integers(0, 3))
 def test_no_repair_step_ignores_a_circuit_breaker_a_pause_or_unknown_facts(
     seen: Facts, around: ClusterHealth | Unknown, max_in_flight: int

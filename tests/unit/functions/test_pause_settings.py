@@ -219,6 +219,7 @@ ANY_TEXT = st.text(max_size=60) | st.datetimes(timezones=st.timezones() | st.non
 )
 
 
+@pytest.mark.slow
 @given(ANY_TEXT, st.timedeltas(timedelta(0), 2 * LONGEST_PAUSE))
 def test_no_annotation_pauses_longer_than_the_longest_pause(text: str, after: timedelta) -> None:
     """Renewing the annotation must not extend the pause, because its start at NOW is recorded."""
@@ -239,6 +240,7 @@ def test_a_pause_tag_ends_within_the_longest_pause_or_is_reported_as_invalid(
     assert str(found).isprintable()
 
 
+@pytest.mark.slow
 @given(FACTS)
 def test_no_annotation_prevents_work_on_a_machine_that_is_ending(seen: Facts) -> None:
     bare = seen

@@ -1287,6 +1287,7 @@ def test_a_node_is_deleted_only_after_termination_fencing_and_release(seen: Fact
     assert WaitForDetach in before
 
 
+@pytest.mark.slow
 @given(FACTS)
 def test_every_step_names_only_the_machine_of_the_pass(seen: Facts) -> None:
     for step in plan_of(seen).steps:
@@ -1322,6 +1323,7 @@ def test_every_step_names_only_the_machine_of_the_pass(seen: Facts) -> None:
             assert step.instance == seen.instance_id
 
 
+@pytest.mark.slow
 @given(FACTS)
 def test_nothing_of_a_machine_is_deleted_unless_it_is_dead(seen: Facts) -> None:
     harm = (OpenCase, TaintOutOfService, DeletePods, DeleteNode, FreeCleanupSlot)
@@ -1329,6 +1331,7 @@ def test_nothing_of_a_machine_is_deleted_unless_it_is_dead(seen: Facts) -> None:
         assert kind_of(seen) is VerdictKind.DEAD
 
 
+@pytest.mark.slow
 @given(FACTS)
 def test_a_running_machine_is_released_only_without_pods_or_after_an_alert(
     seen: Facts,
@@ -1405,6 +1408,7 @@ def test_no_step_on_a_dead_machine_comes_before_its_case_is_open(seen: Facts) ->
         assert isinstance(acts[0], OpenCase)
 
 
+@pytest.mark.slow
 @given(FACTS)
 @settings(max_examples=300)
 def test_a_completed_plan_is_not_needed_again(seen: Facts) -> None:

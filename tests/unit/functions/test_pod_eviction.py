@@ -430,6 +430,7 @@ def uids(pods: Any) -> set[str]:
     return {one.uid for one in pods}
 
 
+@pytest.mark.slow
 @ANY
 def test_static_pods_and_daemon_sets_are_never_evicted_and_never_waited_for(
     any_one: Situation,
@@ -440,6 +441,7 @@ def test_static_pods_and_daemon_sets_are_never_evicted_and_never_waited_for(
     assert stay <= uids(one for one, _ in drain.kept)
 
 
+@pytest.mark.slow
 @ANY
 def test_each_pod_has_one_outcome_and_each_wait_has_a_reason(any_one: Situation) -> None:
     pods, drain = any_one.pods, any_one.drain()
@@ -457,6 +459,7 @@ def test_each_pod_has_one_outcome_and_each_wait_has_a_reason(any_one: Situation)
     assert all(reason for _, reason in drain.kept)
 
 
+@pytest.mark.slow
 @ANY
 def test_after_the_deadline_no_pod_is_evicted_and_with_release_none_is_waited_for(
     any_one: Situation,

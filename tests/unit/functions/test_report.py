@@ -46,6 +46,7 @@ def decision(seen: Facts, refusal: Refusal | None = None) -> Decision:
     return Decision(seen, verdict, make_plan(verdict, seen, SETTINGS.policy), refusal)
 
 
+@pytest.mark.slow
 @given(FACTS)
 def test_any_decision_can_be_shown(seen: Facts) -> None:
     shown = decision_report(decision(seen))

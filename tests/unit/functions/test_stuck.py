@@ -175,6 +175,7 @@ def test_the_alert_about_a_missing_replacement_names_nodes_that_are_not_ready() 
     )
 
 
+@pytest.mark.slow
 def test_hundreds_of_machines_that_wait_for_one_group_cause_one_alert() -> None:
     world = a_cluster(190, pods_each=0, volumes=False)
     dead = [machine(number) for number in range(1, 151)]

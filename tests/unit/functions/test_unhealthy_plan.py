@@ -330,6 +330,7 @@ REMEMBERED = st.builds(
 )
 
 
+@pytest.mark.slow
 @given(REMEMBERED)
 def test_no_machine_is_taken_down_if_its_kubelet_was_active_or_before_the_step_is_due(
     seen: Facts,
@@ -355,6 +356,7 @@ def test_no_machine_is_taken_down_if_its_kubelet_was_active_or_before_the_step_i
     assert verdict.problem.symptom in Symptom
 
 
+@pytest.mark.slow
 @given(REMEMBERED)
 def test_a_plan_has_at_most_one_repair_step_with_its_reason(seen: Facts) -> None:
     steps = planned(seen)

@@ -26,6 +26,7 @@ IMPORTING = (
 )
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("version", ["3.9", "3.10", "3.12", "3.13"])
 def test_every_program_of_a_machine_can_be_imported(version: str) -> None:
     python = interpreter(version)

@@ -40,6 +40,7 @@ def test_an_environment_stays_warm_after_an_error_of_its_handler(invoke, lines):
     assert invoke("count").payload == b"3"
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("event", "error"), [("exit", "Runtime.ExitError"), ("hang", "Sandbox.Timedout")]
 )

@@ -161,6 +161,7 @@ SIGHTINGS = st.lists(
 )
 
 
+@pytest.mark.slow
 @given(SIGHTINGS, st.randoms())
 def test_breakers_do_not_depend_on_order_and_another_unhealthy_machine_closes_none(
     seen: list[InstanceHealth], chance: Random

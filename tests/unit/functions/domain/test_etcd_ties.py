@@ -399,6 +399,7 @@ def worlds(
     return Etcd("asked", tuple(renamed)), pods, nodes, moved, known
 
 
+@pytest.mark.slow
 @given(worlds())
 def test_no_member_is_linked_to_two_machines_and_no_machine_to_two_members(
     world: tuple[Etcd, list[StaticPod], list[Node], list[Instance], dict[str, Any]],
@@ -418,6 +419,7 @@ def test_no_member_is_linked_to_two_machines_and_no_machine_to_two_members(
         assert not named or one.instance in named
 
 
+@pytest.mark.slow
 @given(worlds(), st.randoms(use_true_random=False))
 def test_the_order_of_the_lists_does_not_matter(
     world: tuple[Etcd, list[StaticPod], list[Node], list[Instance], dict[str, Any]],

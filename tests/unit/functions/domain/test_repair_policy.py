@@ -187,6 +187,7 @@ def test_repair_steps_come_in_order_and_on_time_and_only_the_last_is_repeated(
     assert all(tried.count(rung) <= 1 for rung in (RepairAction.RESTART, RepairAction.REBOOT))
 
 
+@pytest.mark.slow
 @given(LADDERS)
 def test_a_repair_sequence_is_read_as_it_was_written(ladder: tuple[RepairStep, ...]) -> None:
     text = (

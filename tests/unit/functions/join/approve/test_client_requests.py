@@ -59,6 +59,7 @@ def test_c00_the_request_of_a_kubelet_is_approved() -> None:
     )
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("size", [2048, 4096])
 def test_a_request_with_an_rsa_key_is_approved(size: int) -> None:
     request = client_request(

@@ -97,6 +97,7 @@ def der_of(kind: str) -> bytes:
     return asked.der
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("kind", STOCK)
 @given(data=st.data())
 @settings(deadline=None, max_examples=300)
@@ -104,6 +105,7 @@ def test_changed_der_is_equivalent_or_not_approved(kind: str, data: st.DataObjec
     assert_good_or_not_approved(kind, spec(block(data.draw(changed(der_of(kind))))))
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("kind", STOCK)
 @given(data=st.data())
 @settings(deadline=None, max_examples=300)
@@ -116,6 +118,7 @@ def test_changed_der_that_is_signed_again_is_equivalent_or_not_approved(
     assert_good_or_not_approved(kind, spec(block(signed(data.draw(changed(info)), key))))
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("kind", STOCK)
 @given(data=st.data())
 @settings(deadline=None, max_examples=300)
@@ -144,6 +147,7 @@ NESTED = st.recursive(
 )
 
 
+@pytest.mark.slow
 @given(NESTED)
 @settings(deadline=None, max_examples=300)
 def test_any_der_at_all_is_answered(content: bytes) -> None:

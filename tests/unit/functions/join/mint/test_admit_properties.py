@@ -6,6 +6,7 @@ from dataclasses import fields, replace
 from datetime import datetime, timedelta
 from typing import Any
 
+import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
@@ -126,6 +127,7 @@ def without(facts: JoinFacts, names: set[str]) -> JoinFacts:
     return replace(facts, cluster_facts=replace(facts.cluster_facts, **of_cluster), **own)
 
 
+@pytest.mark.slow
 @settings(max_examples=2000)
 @given(FACTS, TIMES)
 def test_a_token_is_created_only_for_a_launch_with_all_facts_proven(
@@ -168,6 +170,7 @@ def test_a_token_is_created_only_for_a_launch_with_all_facts_proven(
     )
 
 
+@pytest.mark.slow
 @settings(max_examples=1000)
 @given(FACTS, TIMES, st.sets(st.sampled_from([*OWN, *OF_CLUSTER]), min_size=1))
 def test_fewer_known_facts_never_create_or_revoke_a_token(
@@ -186,6 +189,7 @@ def test_fewer_known_facts_never_create_or_revoke_a_token(
         assert isinstance(whole, NoAction | RevokeToken)
 
 
+@pytest.mark.slow
 @settings(max_examples=1000)
 @given(FACTS, TIMES)
 def test_only_an_open_and_idle_token_is_revoked_and_never_one_that_may_stay(
