@@ -1,4 +1,4 @@
-"""`make release VERSION=1.2.3` releases the checkout, if `make test-all` has passed on its code.
+"""`make release VERSION=1.2.3` releases the checkout, if each part of the tests has a pass.
 
 It makes two commits: one raises the version, and one records it in tests/released. The first gets
 the tag and becomes the wheel in build/release. All of this is prepared in a temporary folder, so a
@@ -17,12 +17,14 @@ from tempfile import TemporaryDirectory
 
 from lab.releases import RELEASES
 from regrow.basics.version import RELEASE, is_older
-from tests.parts import CHECKOUT, without_a_pass
+from tests.parts import EVERY_PART, command_for, without_a_pass
+from tests.passes import PASSED, Code, pass_for_release
+from tests.suites import CHECKOUT, Part
 
 UNRELEASED = "\n## Unreleased\n"
 
 
-def obstacles(version: str, *, changed: str, changelog: str, untested: Sequence[str]) -> list[str]:
+def obstacles(version: str, *, changed: str, changelog: str, untested: Sequence[Part]) -> list[str]:
     found = []
     if not re.fullmatch(r"(0|[1-9]\d{0,8})(\.(0|[1-9]\d{0,8})){2}", version, re.ASCII):
         found.append(f"VERSION is {version!r}, but must be three numbers, as in VERSION=1.2.3.")
@@ -32,16 +34,30 @@ def obstacles(version: str, *, changed: str, changelog: str, untested: Sequence[
         found.append(f"These changes are not committed:\n{changed}")
     if UNRELEASED not in changelog:
         found.append(f"CHANGELOG.md has no section `{UNRELEASED.strip()}`.")
-    if untested:
-        more = f" and {len(untested) - 3} more" if len(untested) > 3 else ""
-        parts = f"{', '.join(untested[:3])}{more}"
-        found.append(f"`make test-all` has not passed on this code. It lacks {parts}.")
+    if any(part.is_in("release") for part in untested):
+        found.append("`make test-release` has not passed on this code.")
+    if others := [part for part in untested if not part.is_in("release")]:
+        found.append(
+            "Some parts have not passed since the last release, or since their subject changed. "
+            f"Run:\n  {command_for(others)}"
+        )
     return found
 
 
+def tag_message(version: str) -> str:
+    """Return the tag's text, which says on which commit each part has passed."""
+    code = Code({})
+    passes = filter(None, (pass_for_release(part, code) for part in EVERY_PART))
+    lines = [f"{one.commit:9} {one.at[:10]} {one.part}" for one in passes]
+    return "\n".join([f"Regrow {version}", "", "The tests passed on these commits:", *lines])
+
+
 def release(version: str, copy: Path) -> None:
+    message = tag_message(version)
     _replace(copy / "regrow/basics/version.py", f'= "{RELEASE}"', f'= "{version}"')
     _replace(copy / "CHANGELOG.md", UNRELEASED, f"\n## {version}\n")
+    # The file is in git only if it has carried passes between machines.
+    _git(copy, "rm", "--quiet", "--ignore-unmatch", str(PASSED.relative_to(CHECKOUT)))
     _git(copy, "commit", "--all", "--message", f"Release {version}")
     commit = _git(copy, "rev-parse", "HEAD")
     short = commit[:8]
@@ -57,7 +73,7 @@ def release(version: str, copy: Path) -> None:
     wheel.parent.mkdir(parents=True, exist_ok=True)
     wheel.write_bytes(built.read_bytes())
     _git(CHECKOUT, "merge", "--ff-only", _git(copy, "rev-parse", "HEAD"))
-    _git(CHECKOUT, "tag", "--annotate", "--message", f"Regrow {version}", f"v{version}", commit)
+    _git(CHECKOUT, "tag", "--annotate", "--message", message, f"v{version}", commit)
     print(f"Released {version} as {wheel.relative_to(CHECKOUT)}")
     print("To publish it: git push --follow-tags")
 

@@ -1,4 +1,4 @@
-# Runs each part of `make test-all` on a machine of its own. Commit the artifact `passed` as
+# Runs each part of `make test-all` on a machine of its own. Save the artifact `passed` as
 # tests/passed.json, and `make release` accepts the code.
 name: test-all
 
@@ -37,14 +37,13 @@ jobs:
       - uses: actions/setup-python@v5
         with:
           python-version: "3.11"
-      # Without the old passes, the file has only the pass of this part afterwards.
       - env:
           PART: ${{ matrix.part }}
           VERSION: ${{ matrix.kubernetes }}
         run: |
-          echo '{}' > tests/passed.json
+          rm -f tests/passed.json
           sudo git config --system --add safe.directory '*'
-          sudo env "PATH=$PATH" "LD_LIBRARY_PATH=$LD_LIBRARY_PATH" CI=true make test-all PARTS="$PART" KUBERNETES="$VERSION"
+          sudo env "PATH=$PATH" "LD_LIBRARY_PATH=$LD_LIBRARY_PATH" make test-all PARTS="$PART" KUBERNETES="$VERSION"
       - uses: actions/upload-artifact@v4
         with:
           name: part-${{ strategy.job-index }}
@@ -64,6 +63,6 @@ jobs:
     steps:
       - uses: actions/download-artifact@v4
         with: {pattern: part-*, path: parts}
-      - run: find parts -name passed.json -print0 | xargs -0 jq --slurp --sort-keys add > passed.json
+      - run: find parts -name passed.json -print0 | xargs -0 jq --slurp add > passed.json
       - uses: actions/upload-artifact@v4
         with: {name: passed, path: passed.json}

@@ -1,4 +1,4 @@
-"""Choose the world for a make target: `python -m lab.host.choice drill NAME | test | machines`.
+"""Choose the world for a make target: `python -m lab.host.choice drill NAME | machines`.
 
 It prints `real` or `light`, or refuses with the exit code 1. It needs only Python itself, because
 it runs before anything is installed.
@@ -6,7 +6,6 @@ it runs before anything is installed.
 
 from __future__ import annotations
 
-import os
 import sys
 from collections.abc import Sequence
 from dataclasses import dataclass, replace
@@ -27,7 +26,7 @@ class Choice:
     reason: str = ""
 
 
-def choose(facts: HostFacts, target: Sequence[str], *, in_ci: bool) -> Choice:
+def choose(facts: HostFacts, target: Sequence[str]) -> Choice:
     # make installs the missing modules afterwards.
     obstacles = problems(replace(facts, missing_modules=()))
     if not obstacles:
@@ -35,15 +34,12 @@ def choose(facts: HostFacts, target: Sequence[str], *, in_ci: bool) -> Choice:
     match target:
         case ["drill", name] if name != _DRILL_OF_DEMO:
             return _refusal(f"The drill {name} needs real machines", obstacles)
-        case ["test"] if in_ci:
-            return _refusal("With CI=true, `make test` needs real machines", obstacles)
         case ["machines"]:
             return _refusal("This needs real machines", obstacles)
     if also_light := light_problems(facts):
         return Choice("", _listed("This host can run no local cluster", also_light))
     cause = obstacles[0].rpartition(": ")[0]
-    instead = "the tests use played ones" if target[0] == "test" else "the demo runs instead"
-    return Choice("light", f"{cause}, so real machines cannot run here, and {instead}.")
+    return Choice("light", f"{cause}, so real machines cannot run here, and the demo runs instead.")
 
 
 def _refusal(need: str, obstacles: Sequence[str]) -> Choice:
@@ -57,7 +53,7 @@ def _listed(heading: str, obstacles: Sequence[str]) -> str:
 
 def main() -> int:
     try:
-        choice = choose(probe(), sys.argv[1:], in_ci=os.environ.get("CI") == "true")
+        choice = choose(probe(), sys.argv[1:])
     except WorldError as error:
         choice = Choice("", str(error))
     if choice.reason:

@@ -1,6 +1,7 @@
 """`make release` releases only what has passed every test."""
 
 import os
+import re
 import subprocess
 import sys
 from typing import Any
@@ -8,8 +9,8 @@ from typing import Any
 import pytest
 
 from regrow.basics.version import RELEASE
-from tests.parts import CHECKOUT
 from tests.release import UNRELEASED, obstacles
+from tests.suites import CHECKOUT, PARTS
 
 NEXT = "999.0.0"
 READY: dict[str, Any] = {
@@ -19,9 +20,11 @@ READY: dict[str, Any] = {
     "untested": [],
 }
 PASS_ALL = """
-from tests.parts import TARGETS, OFFERED, key_of, parts_of, store_pass
-for target, kubernetes in parts_of(TARGETS, [one.minor for one in OFFERED]):
-    store_pass(target, kubernetes, key_of(target, {}), 1)
+from tests.parts import EVERY_PART
+from tests.passes import Code, store_pass
+code = Code({})
+for part in EVERY_PART:
+    store_pass(part, code, 1)
 """
 
 
@@ -34,7 +37,8 @@ for target, kubernetes in parts_of(TARGETS, [one.minor for one in OFFERED]):
         ({"version": RELEASE}, "not newer"),
         ({"changed": " M app.py"}, "not committed:\n M app.py"),
         ({"changelog": "# Changes\n\n## 0.1.0\n"}, "no section `## Unreleased`"),
-        ({"untested": ["e2e"]}, "It lacks e2e."),
+        ({"untested": [PARTS["unit"]]}, "`make test-release` has not passed"),
+        ({"untested": [PARTS["e2e"]]}, 'make test-all PARTS="e2e"'),
     ],
 )
 def test_each_obstacle_of_a_release_is_named(wrong, said):
@@ -63,8 +67,9 @@ def test_tested_code_is_raised_recorded_built_and_tagged(tmp_path):
     release = (sys.executable, "-m", "tests.release", NEXT)
     commit("CHANGELOG.md", READY["changelog"])
     run(sys.executable, "-c", PASS_ALL)
-    run("git", "add", "tests/passed.json")
-    run("git", "commit", "--message", "Store the passes")
+    tested = run("git", "rev-parse", "HEAD")[:8]
+    run("git", "add", "--force", "tests/passed.json")
+    run("git", "commit", "--message", "Carry the passes to another machine")
     commit("functions/untested.py", "")
     assert "has not passed on this code" in run(*release, code=1)
     assert run("git", "tag") == ""
@@ -79,4 +84,5 @@ def test_tested_code_is_raised_recorded_built_and_tagged(tmp_path):
     assert tagged in (clone / "lab/releases.py").read_text()
     assert (clone / "tests/released" / tagged / "stored.json").exists()
     assert f"## {NEXT}" in (clone / "CHANGELOG.md").read_text()
-    assert run("git", "status", "--short") == ""
+    assert run("git", "status", "--short") == run("git", "ls-files", "tests/passed.json") == ""
+    assert re.search(rf"{tested} \S+ drill-zone-dark on", run("git", "cat-file", "-p", f"v{NEXT}"))

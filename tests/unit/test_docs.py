@@ -14,6 +14,7 @@ from botocore import xform_name
 from lab.bench.__main__ import _parser as bench_parser
 from lab.drills import existing_kinds, kinds
 from regrow.cli import main
+from tests.suites import PARTS
 from tests.unit.manual import CHECKOUT, PAGES, arguments_in_manual, commands, prose
 
 SOURCES = sorted(
@@ -23,6 +24,7 @@ SOURCES = sorted(
 PATH = re.compile(r"(?:app\.py|(?:docs|events|functions|infra|lab|regrow|tests)/[\w./*-]+)")
 COMMANDS_IN_TEXTS = ("functions/domain/alert_texts.py", "infra/node/limits.json")
 DRILLS = {*kinds.KINDS, *existing_kinds.KINDS}
+PARTS_AND_GROUPS = {name for part in PARTS.values() for name in (part.name, part.group)}
 AWS_CLI_OPTIONS = {"query", "output", "max-items", "cli-binary-format"}
 """Options of the AWS CLI itself, which the APIs do not have."""
 
@@ -104,7 +106,7 @@ def test_every_command_has_its_options(page):
 def test_every_make_command_has_its_target_and_its_drill(arguments):
     target, *assignments = arguments
     makefile = (CHECKOUT / "Makefile").read_text()
-    assert f"\n{target}:" in makefile
+    assert f"\n{target}:" in makefile or target in PARTS_AND_GROUPS
     for assignment in assignments:
         variable, value = assignment.split("=")
         assert f"$({variable})" in makefile or f"export {variable}" in makefile

@@ -110,25 +110,24 @@ WITHOUT_MACHINES = {
 }
 
 
-@pytest.mark.parametrize("target", ["drill worker", "drill volume", "test", "machines"])
+@pytest.mark.parametrize("target", ["drill worker", "drill volume", "machines"])
 def test_a_suitable_host_gets_real_machines_before_its_packages_are_installed(target):
     fresh = replace(GOOD, missing_modules=("pip", "pyroute2"))
-    assert choose(fresh, target.split(), in_ci=True) == Choice("real")
+    assert choose(fresh, target.split()) == Choice("real")
 
 
 @pytest.mark.parametrize("cause", WITHOUT_MACHINES)
-@pytest.mark.parametrize("target", ["drill worker", "test"])
-def test_another_host_gets_played_machines_and_one_sentence_with_the_cause(cause, target):
-    choice = choose(WITHOUT_MACHINES[cause], target.split(), in_ci=False)
+def test_another_host_gets_played_machines_and_one_sentence_with_the_cause(cause):
+    choice = choose(WITHOUT_MACHINES[cause], ["drill", "worker"])
     assert choice.world == "light"
     assert choice.reason.startswith(f"{cause}, so real machines cannot run here")
     assert choice.reason.count(".") == 1
 
 
 @pytest.mark.parametrize("cause", WITHOUT_MACHINES)
-@pytest.mark.parametrize("target", ["drill volume", "test", "machines"])
-def test_ci_and_other_drills_are_refused_there_with_the_way_to_real_machines(cause, target):
-    choice = choose(WITHOUT_MACHINES[cause], target.split(), in_ci=target == "test")
+@pytest.mark.parametrize("target", ["drill volume", "machines"])
+def test_other_drills_are_refused_there_with_the_way_to_real_machines(cause, target):
+    choice = choose(WITHOUT_MACHINES[cause], target.split())
     assert not choice.world
     assert cause in choice.reason
     assert "root on Linux with x86_64" in choice.reason
@@ -143,5 +142,5 @@ def test_ci_and_other_drills_are_refused_there_with_the_way_to_real_machines(cau
     ],
 )
 def test_a_host_that_cannot_even_run_the_demo_is_refused(facts, named):
-    choice = choose(facts, ["drill", "worker"], in_ci=False)
+    choice = choose(facts, ["drill", "worker"])
     assert (choice.world, named in choice.reason) == ("", True)

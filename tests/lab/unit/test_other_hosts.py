@@ -10,16 +10,16 @@ from lab.paths import CHECKOUT
 from tests.light.hosts import pretending
 
 
-def make(tmp_path, host, *arguments, **variables):
+def make(tmp_path, host, *arguments):
     """Run make with a Python that has no packages. Nothing may be installed."""
     places = {"REGROW_CACHE": str(tmp_path / "cache"), "HOME": str(tmp_path / "home")}
-    own = {name: text for name, text in os.environ.items() if not name.startswith(("MAKE", "CI"))}
+    own = {name: text for name, text in os.environ.items() if not name.startswith("MAKE")}
     own.pop("PYTHONPYCACHEPREFIX", None)
     python = sys._base_executable  # type: ignore[attr-defined]
     done = subprocess.run(
         ["make", *arguments, f"VENV={tmp_path}/venv", f"PYTHON={python}"],
         cwd=CHECKOUT,
-        env=own | pretending(tmp_path, host) | places | variables,
+        env=own | pretending(tmp_path, host) | places,
         capture_output=True,
         text=True,
     )
@@ -32,11 +32,11 @@ def make(tmp_path, host, *arguments, **variables):
     ("host", "cause"),
     [("mac", "Darwin on arm64"), ("no proc", "/proc is not mounted"), ("user", "not root")],
 )
-@pytest.mark.parametrize("typed", ["drill DRILL=volume", "drill-renew", "up", "healing", "test"])
+@pytest.mark.parametrize("typed", ["drill DRILL=volume", "drill-renew", "up", "healing", "test-ci"])
 def test_what_needs_real_machines_is_refused_before_anything_is_installed(
     tmp_path, host, cause, typed
 ):
-    done = make(tmp_path, host, *typed.split(), CI="true")
+    done = make(tmp_path, host, *typed.split())
     assert done.returncode == 2
     assert cause in done.stderr or "use a Linux machine with x86_64" in done.stderr
     assert "needs real machines" in done.stderr
@@ -48,14 +48,6 @@ def test_make_drill_goes_on_with_the_demo_on_a_mac(tmp_path):
     assert done.stderr == (
         "This is Darwin on arm64, so real machines cannot run here, and the demo runs instead.\n"
     )
-
-
-def test_make_test_names_what_it_has_left_out_on_a_mac(tmp_path):
-    done = make(tmp_path, "mac", "test", "MAKE=echo make")
-    ran, _, left_out = done.stdout.partition("Left out")
-    assert done.returncode == 0
-    assert ran.count("healing") == ran.count(" light_healing") == 1
-    assert "make healing" in left_out
 
 
 @pytest.mark.parametrize(

@@ -1,12 +1,14 @@
-"""`make test-all` runs every drill, and runs a part again after each change that matters to it."""
+"""Each test belongs to a tier, and a part runs again after each change that matters to it."""
 
 import ast
 import json
 import os
 import re
+import shlex
 import shutil
 import subprocess
 import sys
+from dataclasses import replace
 from functools import cache
 from importlib.util import resolve_name
 from pathlib import Path
@@ -14,12 +16,125 @@ from pathlib import Path
 import pytest
 
 from lab.drills import existing_kinds, kinds
-from lab.versions import OFFERED
-from tests.parts import CHECKOUT, TARGETS, files_of, key_of, parts_of
+from lab.releases import RELEASES
+from tests.parts import EVERY_PART
+from tests.passes import Code
+from tests.suites import (
+    CHECKOUT,
+    LIGHT_DRILLS,
+    PARTS,
+    SUBJECTS,
+    TIERS,
+    can_change_result,
+    checkout_files,
+    named,
+    of_tier,
+    on_versions,
+    voids_pass,
+)
 
-MAKEFILE = (CHECKOUT / "Makefile").read_text()
+FILES = checkout_files()
 VERSIONS = ("1.34", "1.37")
-ON_CLUSTERS = ("e2e", "rare_control_planes", "drill-renew")
+ON_CLUSTERS = ("e2e", "rare_control_planes", "drill-renew", "drill-flapping")
+MARKERS = ("slow", "before_release", "every_change")
+
+
+def files_of(name):
+    return [file for file in FILES if can_change_result(PARTS[name], file)]
+
+
+def voided_by(file):
+    return [part for part in EVERY_PART if voids_pass(part, file)]
+
+
+@pytest.mark.parametrize("file", ["LICENSE", "README.md", ".github/workflows/test.yaml"])
+def test_a_change_outside_the_code_voids_no_drill(file):
+    voided = voided_by(file)
+    assert PARTS["unit"] in voided
+    assert [part.name for part in voided if part.world] == []
+
+
+def test_a_change_of_a_subject_voids_the_release_tier_and_the_drills_of_that_subject():
+    voided = voided_by("functions/zones/zone_pass.py")
+    release_tier = [part for part in EVERY_PART if part.is_in("release")]
+    assert {part.name for part in voided if part not in release_tier} == {
+        "drill-zone-half-dark",
+        "drill-zone-returns",
+        "drill-zone-hosts-stay-dead",
+        "drill-zone-dark-alone",
+        "drill-zone-autoscaler",
+    }
+    assert [part for part in voided if part in release_tier] == release_tier
+
+
+def test_the_release_tier_has_a_drill_on_real_machines_for_each_subject():
+    drills = [part for part in of_tier("release") if part.world == "real"]
+    assert {subject for part in drills for subject in part.subjects} == set(SUBJECTS)
+
+
+@pytest.mark.parametrize("part", PARTS.values(), ids=str)
+def test_each_part_has_a_tier_and_depends_on_folders_that_exist(part):
+    assert part.tier in (*TIERS, "by-name")
+    assert part.subjects or (part.tier != "all" and part.versions != "each")
+    for folder in [*part.folders, *(one for name in part.subjects for one in SUBJECTS[name])]:
+        assert any(file.startswith(folder) for file in FILES), folder
+
+
+@pytest.mark.parametrize("folder", ["lab/drills", "tests/faults"])
+def test_drills_and_faults_are_sorted_by_the_subjects(folder):
+    found = {Path(file).parent.name for file in FILES if file.startswith(f"{folder}/")}
+    assert found - {"drills", "helpers", "all_features", "state_machine"} == set(SUBJECTS)
+
+
+def runs(command, test, marker):
+    """Return whether a command of pytest selects this test, if it has only this marker."""
+    words = shlex.split(command)
+    paths = tuple(word if ".py" in word else f"{word}/" for word in words if word[:5] == "tests")
+    ignored = tuple(word.removeprefix("--ignore=") for word in words if word[:9] == "--ignore=")
+    expression = words[words.index("-m") + 1] if "-m" in words else "True"
+    return (
+        "-k" not in words
+        and any(
+            test == path or test.startswith(f"{path}::" if ".py" in path else path)
+            for path in paths
+        )
+        and not test.startswith(ignored)
+        and eval(expression, {name: name == marker for name in MARKERS})  # noqa: S307
+    )
+
+
+def in_no_tier(file, text, tier="all"):
+    """Return the tests of this file that no part runs, each with the marker that hides it."""
+    lines = "\n".join(part.run for part in of_tier(tier)).replace("\\\n", "").splitlines()
+    commands = [line for line in lines if line.startswith("pytest ")]
+    names = re.findall(r"^def (test_\w+)", text, re.MULTILINE) if file == LIGHT_DRILLS else [""]
+    return [
+        (name, marker)
+        for name in names
+        for marker in ["", *(one for one in MARKERS if f"mark.{one}" in text)]
+        if not any(runs(command, f"{file}::{name}", marker) for command in commands)
+    ]
+
+
+def test_every_file_of_tests_belongs_to_a_tier():
+    files = [name for name in FILES if re.fullmatch(r"tests/(.*/)?test_\w+\.py", name)]
+    found = {file: in_no_tier(file, (CHECKOUT / file).read_text()) for file in files}
+    assert {file: tests for file, tests in found.items() if tests} == {}
+
+
+@pytest.mark.parametrize(
+    ("file", "text", "tier", "is_run"),
+    [
+        ("tests/unit/new/test_it.py", "", "test", True),
+        ("tests/unit_new/test_it.py", "", "all", False),
+        ("tests/unit/test_it.py", "@pytest.mark.slow", "test", False),
+        ("tests/unit/test_it.py", "@pytest.mark.slow", "ci", True),
+        (LIGHT_DRILLS, "def test_flapping", "all", True),
+        (LIGHT_DRILLS, "def test_flapping_twice", "all", False),
+    ],
+)
+def test_a_new_folder_or_a_marker_can_leave_a_test_without_a_tier(file, text, tier, is_run):
+    assert (in_no_tier(file, text, tier) == []) is is_run
 
 
 @pytest.mark.parametrize(
@@ -33,16 +148,12 @@ ON_CLUSTERS = ("e2e", "rare_control_planes", "drill-renew")
     ],
 )
 def test_a_part_depends_on_the_pages_that_its_tests_read(part, page):
-    assert page in files_of(part)
+    assert voids_pass(PARTS[part], page)
 
 
-@pytest.mark.parametrize("part", ["lint", "e2e", "upgrades"])
+@pytest.mark.parametrize("part", ["e2e", "upgrades"])
 def test_a_changed_page_does_not_repeat_a_part_that_reads_no_pages(part):
     assert not [name for name in files_of(part) if name.endswith(".md")]
-
-
-def test_the_unit_tests_depend_on_the_tests_that_this_module_reads():
-    assert "tests/e2e/test_drills.py" in files_of("unit")
 
 
 @pytest.mark.parametrize("part", ON_CLUSTERS)
@@ -66,6 +177,7 @@ def imported_by(file: str) -> set[str]:
     return {name for name in files if (CHECKOUT / name).is_file()}
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("part", ON_CLUSTERS)
 def test_a_part_on_a_cluster_imports_no_file_that_its_key_ignores(part):
     files = {name for name in files_of(part) if name.endswith(".py") and (CHECKOUT / name).exists()}
@@ -80,56 +192,136 @@ def test_a_part_on_a_cluster_imports_no_file_that_its_key_ignores(part):
     "variable", ["ETCD", "RELEASED", "PACKAGE", "REGROW_E2E_WORLD", "PYTEST_ADDOPTS"]
 )
 def test_a_pass_does_not_count_for_another_etcd_cluster_or_selection(variable):
-    assert key_of("e2e", {variable: "other"}) != key_of("e2e", {})
+    other, usual = Code({variable: "other"}), Code({})
+    assert other.release_key(PARTS["e2e"]) != usual.release_key(PARTS["e2e"])
 
 
-@pytest.mark.parametrize("part", TARGETS)
-def test_each_part_is_a_target_of_the_makefile(part):
-    assert re.search(rf"^{part}:", MAKEFILE, re.MULTILINE)
+def test_a_pass_does_not_count_for_another_command():
+    code, part = Code({}), PARTS["drill-zone-returns"]
+    assert code.release_key(replace(part, run="true")) != code.release_key(part)
+
+
+def make_would_run(targets):
+    """Return the commands that make has for these targets."""
+    # Even a dry run would carry out `drill`, because its recipe calls make.
+    command = ["make", "--dry-run", *sorted(set(targets) - {"drill"})]
+    environment = {name: text for name, text in os.environ.items() if not name.startswith("MAKE")}
+    return subprocess.check_output(command, cwd=CHECKOUT, env=environment, text=True)
+
+
+def test_make_hands_each_part_and_group_to_the_runner():
+    targets = {name for part in PARTS.values() for name in (part.name, part.group)} - {"", "docs"}
+    assert set(re.findall(r"--run (\S+)", make_would_run(targets))) == targets
+
+
+@pytest.mark.parametrize("release", RELEASES)
+def test_each_released_make_target_still_works(release):
+    makefile = subprocess.check_output(["git", "show", f"{release}:Makefile"], text=True)
+    rules = re.findall(r"^([a-z][\w -]*):", makefile, re.MULTILINE)
+    targets = [*" ".join(rules).split(), *re.findall(r" (drill-[a-z-]+)", makefile)]
+    names = " ".join(re.findall(r"--run (.*)", make_would_run(targets).replace("\\\n", ""))).split()
+    for part in named(names):
+        drill = part.name.removeprefix("drill-")
+        assert part.name in PARTS or drill in (*kinds.KINDS, *existing_kinds.KINDS)
 
 
 @pytest.mark.parametrize("drill", [*kinds.KINDS, *existing_kinds.KINDS])
-def test_every_drill_runs_in_a_part(drill):
+def test_every_drill_belongs_to_a_tier(drill):
     tests = "".join(file.read_text() for file in CHECKOUT.glob("tests/e2e*/test_*.py"))
-    is_part = (f"drill-{drill}", "1.34") in parts_of(TARGETS, VERSIONS)
-    assert is_part or f"drill {drill} " in MAKEFILE or f'"{drill}"' in tests
+    assert any(f" drill {drill} " in part.run for part in of_tier("all")) or f'"{drill}"' in tests
 
 
 def test_of_the_drills_on_existing_clusters_only_one_runs_on_both_versions():
-    parts = parts_of(["existing_clusters"], VERSIONS)
-    assert ("drill-own-join", "1.34") in parts
-    assert [name for name, version in parts if version == "1.37"] == ["drill-own-control-planes"]
+    parts = on_versions(named(["existing_clusters"]), VERSIONS)
+    assert "drill-own-join on Kubernetes 1.34" in map(str, parts)
+    assert [one.name for one in parts if one.kubernetes == "1.37"] == ["drill-own-control-planes"]
 
 
-def test_a_single_drill_runs_on_the_chosen_version():
-    assert parts_of(["drill-renew"], ["1.37"]) == [("drill-renew", "1.37")]
+def test_any_drill_can_be_named_and_runs_on_the_chosen_version():
+    (part,) = on_versions(named(["drill-spot"]), ["1.37"])
+    assert (part.kubernetes, part.run.split()[-3]) == ("1.37", "spot")
+    with pytest.raises(LookupError, match="no part spot"):
+        named(["spot"])
 
 
-def run_unit_in(project, recipe):
-    """Return the exit code of `make test-all PARTS=unit`, and whether the part has run."""
-    (project / "tests").mkdir(parents=True, exist_ok=True)
-    shutil.copy(CHECKOUT / "tests/parts.py", project / "tests")
-    (project / "Makefile").write_text(f"unit:\n\t{recipe}\n")
-    subprocess.run(["git", "init", "--quiet"], cwd=project, check=True)
-    variables = os.environ | {"PYTHONPATH": str(CHECKOUT), "REGROW_CACHE": f"{project}-cache"}
-    variables["REGROW_STATE"] = f"{project}-state"
-    command = [sys.executable, "tests/parts.py", "unit"]
-    done = subprocess.run(command, cwd=project, env=variables, capture_output=True, text=True)
-    return done.returncode, "part 1 of 1" in done.stdout
+class Project:
+    """A checkout with today's runner and parts of its own. Each host has its own cache."""
+
+    def __init__(self, folder, **commands):
+        self.folder = folder
+        (folder / "tests").mkdir(parents=True)
+        for name in ("parts.py", "passes.py", "suites.py"):
+            shutil.copy(CHECKOUT / "tests" / name, folder / "tests")
+        parts = [
+            f"{name} = {{ run = '{run}', {fields} }}" for name, (fields, run) in commands.items()
+        ]
+        suites = ["[subjects]", "a = ['a.py']", "b = ['b.py']", "[parts]", *parts]
+        (folder / "tests/suites.toml").write_text("\n".join(suites))
+        (folder / "Makefile").write_text("venv:\n")
+        (folder / ".gitignore").write_text("passed.json\n__pycache__\n")
+        git = ["git", "-c", "user.name=Test", "-c", "user.email=test@example.org"]
+        for command in ("init --quiet", "commit --quiet --allow-empty --message=Begin"):
+            subprocess.run([*git, *command.split()], cwd=folder, check=True)
+
+    def run(self, *arguments, host="one"):
+        """Return the exit code, and the parts that have run."""
+        variables = os.environ | {
+            "PYTHONPATH": str(CHECKOUT),
+            "REGROW_CACHE": f"{self.folder}-cache-{host}",
+            "REGROW_STATE": f"{self.folder}-state",
+        }
+        command = [sys.executable, "tests/parts.py", *arguments]
+        self.done = subprocess.run(
+            command, cwd=self.folder, env=variables, capture_output=True, text=True
+        )
+        return self.done.returncode, re.findall(r"part \d+ of \d+: (\w+)", self.done.stdout)
 
 
-def test_a_pass_counts_on_another_machine_but_only_for_the_same_code(tmp_path):
-    assert run_unit_in(tmp_path / "one", "true") == (0, True)
-    other = shutil.copytree(tmp_path / "one", tmp_path / "other")
-    assert run_unit_in(other, "true") == (0, False)
-    assert run_unit_in(other, "false") == run_unit_in(other, "false") == (1, True)
+QUICK, OF_A, OF_B = "tier = 'test'", "subjects = ['a']", "subjects = ['b']"
+
+
+def test_a_pass_moves_with_the_ignored_file_and_stays_in_the_cache(tmp_path):
+    project = Project(tmp_path / "one", unit=(QUICK, "test ! -e broken"))
+    assert project.run() == (0, ["unit"])
+    assert project.run(host="other") == (0, [])
+    (project.folder / "tests/passed.json").unlink()
+    assert project.run() == (0, [])
+    assert project.run(host="other") == (0, ["unit"])
+    (project.folder / "broken").touch()
+    assert project.run() == project.run() == (1, ["unit"])
+
+
+def test_a_damaged_file_of_passes_is_named(tmp_path):
+    project = Project(tmp_path / "one", unit=(QUICK, "true"))
+    (project.folder / "tests/passed.json").write_text('{"unit": {"key": "0"}}')
+    assert project.run() == (1, [])
+    assert "passed.json is not a list of passes" in project.done.stderr
+
+
+def test_all_parts_run_again_but_first_those_that_a_release_needs(tmp_path):
+    project = Project(tmp_path / "one", a=(OF_A, "true"), b=(OF_B, "true"), unit=(QUICK, "true"))
+    assert project.run() == (0, ["a", "b", "unit"])
+    (project.folder / "b.py").touch()
+    assert project.run("--release") == (0, ["unit"])
+    assert 'make test-all PARTS="b"' in project.done.stdout
+    assert project.run() == (0, ["b", "a"])
+
+
+def test_a_tier_runs_all_of_its_parts_and_names_those_that_failed(tmp_path):
+    parts = {"one": (QUICK, "false; true"), "two": (QUICK, "touch two"), "a": (OF_A, "touch a")}
+    project = Project(tmp_path / "one", **parts)
+    assert project.run("--only-tier", "test") == (1, [])
+    assert "FAILED: one." in project.done.stderr
+    assert [(project.folder / name).exists() for name in ("two", "a")] == [True, False]
+    assert project.run("--only-tier", "all") == (0, [])
 
 
 def test_a_part_whose_files_change_while_it_runs_has_passed_on_neither_version(tmp_path):
+    project = Project(tmp_path / "one", unit=(QUICK, "touch app.py"))
     for _ in range(2):
-        (tmp_path / "app.py").unlink(missing_ok=True)
-        assert run_unit_in(tmp_path, "touch app.py") == (1, True)
-    assert run_unit_in(tmp_path, "touch app.py") == (0, True)
+        (project.folder / "app.py").unlink(missing_ok=True)
+        assert project.run() == (1, ["unit"])
+    assert project.run() == (0, ["unit"])
 
 
 @pytest.mark.parametrize(("end", "kept"), [("false", ["new"]), ("true", [])])
@@ -139,7 +331,7 @@ def test_a_failed_part_keeps_the_logs_of_its_own_worlds(tmp_path, end, kept):
     (older / "log" / "aws.log").touch()
     (older / "world.json").touch()
     new = older.with_name("new")
-    run_unit_in(tmp_path / "one", f"sleep 0.1; cp -r {older} {new}; {end}")
+    Project(tmp_path / "one", unit=(QUICK, f"sleep 0.1; cp -r {older} {new}; {end}")).run()
     logs = tmp_path.glob("one/build/logs/*/log/aws.log")
     assert [file.parents[1].name for file in logs] == kept
 
@@ -176,5 +368,5 @@ def test_the_workflow_gets_every_part_from_a_python_without_packages():
     command = [sys.executable, "-S", str(CHECKOUT / "tests/parts.py"), "--list"]
     listed = json.loads(subprocess.check_output(command, env={}))
     found = [(one["part"], one["kubernetes"]) for one in listed]
-    assert found == parts_of(TARGETS, [one.minor for one in OFFERED])
+    assert found == [(part.name, part.kubernetes) for part in EVERY_PART]
     assert len(found) <= 256  # GitHub's limit for a matrix
