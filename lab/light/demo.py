@@ -79,7 +79,9 @@ def _play(
     witness.start()
     with progress.watching(lambda: "   waiting for the workers"):
         _await(lambda: sum(node.ready for node in witness.nodes.values()) == _MACHINES)
-        cluster.kubectl("apply", "-f", str(CHECKOUT / "lab" / "drills" / "workload.yaml"))
+        cluster.kubectl(
+            "apply", "-f", str(CHECKOUT / "lab" / "drills" / "helpers" / "workload.yaml")
+        )
     _say(f"An Auto Scaling group has {_MACHINES} workers, which run {REPLICAS} pods.")
     _say(f"A PodDisruptionBudget demands that a drain leaves {AT_LEAST_READY} of them Ready.")
 

@@ -47,7 +47,7 @@ spec:
       spec: {accessModes: [ReadWriteOnce], resources: {requests: {storage: 1Gi}}}
 """
 EVICTED = "EvictionByEvictionAPI"
-WEB = (CHECKOUT / "lab" / "drills" / "workload.yaml").read_text()
+WEB = (CHECKOUT / "lab" / "drills" / "helpers" / "workload.yaml").read_text()
 
 
 def healed(cluster, *options, workers, manifest, pods, groups=(WORKERS,)):
