@@ -39,13 +39,13 @@ apt = if [ "$$(id -u)" = 0 ] && command -v apt-get >/dev/null; \
 .DEFAULT_GOAL := help
 
 # These targets run a part of tests/suites.toml, or a group of parts.
-PART_TARGETS := lint unit released light_healing slow clients healing light light_world \
-	integration integration_aws integration_kubernetes e2e e2e_control_planes \
+PART_TARGETS := lint quick_faults quick_units released light_healing slow_faults slow_units clients healing \
+	light light_world integration integration_aws integration_kubernetes e2e e2e_control_planes \
 	rare_faults rare_workers rare_control_planes large_clusters existing_clusters old_etcd renewals \
 	upkeep zones workloads trials slow_aws new_clusters upgrades released_clusters from_git stock_linux
 
 .PHONY: help python venv machines drill demo check test test-ci test-release test-all release programs drills \
-	debian_tools mutation docs up status down clean shell create deploy bench $(PART_TARGETS)
+	unit slow debian_tools mutation docs up status down clean shell create deploy bench $(PART_TARGETS)
 
 help: ## what there is to do
 	@grep -hE '^[a-z0-9_-]+:.*## ' $(MAKEFILE_LIST) | awk -F ':.*## ' '{printf "  make %-18s %s\n", $$1, $$2}'
@@ -88,10 +88,10 @@ check: $(VENV)/complete ## while you edit: ruff, and the quick tests of your cha
 	@$(RUN) -m tests.check --sample="$(SAMPLE)" $(PATHS)
 
 test: $(VENV)/complete ## before you commit: lint, types and all quick tests; it needs no root
-	@$(SUITES) --only-tier test
+	@$(SUITES) --together test
 
 test-ci: machines $(VENV)/complete ## what CI runs after make test: slow tests, clients, a real cluster
-	@$(SUITES) --only-tier ci
+	@$(SUITES) --together ci
 
 test-release: python ## what a release needs on its own commit; it continues where it stopped
 	@$(SUITES) --release
@@ -121,6 +121,9 @@ e2e_control_planes: ## drills of three control planes
 
 $(PART_TARGETS): python
 	@$(SUITES) --run $@
+
+unit slow: $(VENV)/complete
+	@$(SUITES) --together $@
 
 drill-%: python
 	@$(SUITES) --run $@

@@ -1,6 +1,6 @@
 """Run the parts of the tests that suites.toml describes. The Makefile calls this program.
 
-Without --run or --only-tier, it skips each part that has passed on this code, and stores the new
+Without --run or --together, it skips each part that has passed on this code, and stores the new
 passes. So an interrupted run continues where it stopped. KUBERNETES=1.37 selects a single version.
 """
 
@@ -9,13 +9,15 @@ from __future__ import annotations
 import argparse
 import json
 import os
+import re
 import shutil
 import subprocess
 import sys
 import time
 from collections.abc import Sequence
-from concurrent.futures import ThreadPoolExecutor
+from concurrent.futures import ThreadPoolExecutor, wait
 from pathlib import Path
+from tempfile import TemporaryDirectory
 from typing import Any
 
 sys.path.insert(0, str(Path(__file__).resolve().parents[1]))
@@ -25,17 +27,18 @@ from lab.paths import WorldPaths, state_directory
 from lab.versions import OFFERED, VARIABLE, chosen
 from lab.worlds.leftovers import keep_logs
 from tests.passes import Code, last_pass, pass_for_release, store_pass
-from tests.suites import CHECKOUT, TIERS, Part, named, of_tier, on_versions
+from tests.suites import CHECKOUT, Part, named, of_tier, on_versions
 
 EVERY_PART = on_versions(of_tier("all"), [kubernetes.minor for kubernetes in OFFERED])
+PROGRESS_EVERY_S = 30
 
 
 def main() -> int:
     parser = argparse.ArgumentParser(description=__doc__)
-    parser.add_argument("parts", nargs="*", help="parts or groups; the default is all")
+    parser.add_argument("parts", nargs="*", help="parts, groups or tiers; the default is all")
     mode = parser.add_mutually_exclusive_group()
     mode.add_argument("--run", action="store_true", help="run the parts in turn, until one fails")
-    mode.add_argument("--only-tier", choices=TIERS, help="run the parts that this tier adds")
+    mode.add_argument("--together", action="store_true", help="run two parts at a time")
     mode.add_argument("--release", action="store_true", help="select the release tier")
     mode.add_argument("--list", action="store_true", help="print the workflow's matrix")
     options = parser.parse_args()
@@ -49,8 +52,8 @@ def main() -> int:
         return 0
     if options.run:
         has_passed = all(_run(part).returncode == 0 for part in selected)
-    elif tier := options.only_tier:
-        has_passed = _run_side_by_side([part for part in of_tier(tier) if part.tier == tier])
+    elif options.together:
+        has_passed = _run_together(selected)
     elif options.release:
         has_passed = _catch_up([part for part in EVERY_PART if part.is_in("release")])
         if has_passed and (missing := without_a_pass()):
@@ -78,34 +81,37 @@ def oldest_first(parts: Sequence[Part], code: Code) -> list[Part]:
     return sorted(parts, key=lambda part: last.at if (last := passes[str(part)]) else "")
 
 
-def _run_side_by_side(parts: Sequence[Part]) -> bool:
-    """Run two parts at a time, and print the output of each at its end.
-
-    Parts on real machines run last and alone, because they have real deadlines.
-    """
-
-    def timed(part: Part, **output: Any) -> bool:
-        print(f"--- {part} starts", flush=True)
-        began = time.monotonic()
-        done = _run(part, **output)
-        result = "FAILED" if done.returncode else "passed"
-        print(
-            f"{done.stdout or ''}--- {part} {result} in {time.monotonic() - began:.0f} s",
-            flush=True,
-        )
-        return done.returncode == 0
-
-    captured = {"stdout": subprocess.PIPE, "stderr": subprocess.STDOUT}
-    pool = ThreadPoolExecutor(2)
-    try:
-        shared = {p.name: pool.submit(timed, p, **captured) for p in parts if p.world != "real"}
-        failed = [name for name, run in shared.items() if not run.result()]
-    finally:
-        pool.shutdown(cancel_futures=True)
-    failed = failed or [part.name for part in parts if part.world == "real" and not timed(part)]
-    if failed:
+def _run_together(parts: Sequence[Part]) -> bool:
+    """Run two parts at a time, and print the output of each at its end."""
+    with TemporaryDirectory() as folder:
+        logs = {part.name: Path(folder, part.name) for part in parts}
+        pool, began = ThreadPoolExecutor(2), time.monotonic()
+        try:
+            runs = {part.name: pool.submit(_run_logged, part, logs[part.name]) for part in parts}
+            print(f"--- running {', '.join(runs)}", flush=True)
+            while wait(runs.values(), PROGRESS_EVERY_S).not_done:
+                shown = [_progress(logs[name]) for name, run in runs.items() if run.running()]
+                print(f"--- after {time.monotonic() - began:.0f} s: {', '.join(shown)}", flush=True)
+        finally:
+            pool.shutdown(cancel_futures=True)
+    if failed := [name for name, run in runs.items() if not run.result()]:
         print(f"FAILED: {', '.join(failed)}. To repeat: make {' '.join(failed)}", file=sys.stderr)
     return not failed
+
+
+def _run_logged(part: Part, log: Path) -> bool:
+    began = time.monotonic()
+    with log.open("w") as output:
+        has_passed = _run(part, stdout=output, stderr=output).returncode == 0
+    result = f"{'passed' if has_passed else 'FAILED'} in {time.monotonic() - began:.0f} s"
+    print(f"{log.read_text(errors='replace')}--- {part} {result}\n", end="", flush=True)
+    return has_passed
+
+
+def _progress(log: Path) -> str:
+    """Return the name of a running part, with the last percentage that pytest has printed."""
+    text = log.read_text(errors="replace") if log.exists() else ""
+    return " ".join([log.name, *re.findall(r"\[ *(\d+%)\]", text)[-1:]])
 
 
 def _catch_up(parts: Sequence[Part]) -> bool:

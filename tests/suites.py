@@ -84,10 +84,10 @@ def of_tier(tier: str) -> list[Part]:
 
 
 def named(names: Iterable[str]) -> list[Part]:
-    """Return the parts with these names or groups. `drill-NAME` may name any drill."""
+    """Return the parts with these names, groups or tiers. `drill-NAME` may name any drill."""
     found: dict[str, Part] = {}
     for name in names:
-        parts = [part for part in PARTS.values() if name in (part.name, part.group)]
+        parts = [part for part in PARTS.values() if name in (part.name, part.group, part.tier)]
         if not parts and not name.startswith("drill-"):
             raise LookupError(f"There is no part {name}. tests/suites.toml lists them.")
         found |= {part.name: part for part in parts or [_part(name, {"tier": "by-name"})]}

@@ -147,6 +147,7 @@ def compare(kubectl, user, case):
 
 
 @pytest.mark.parametrize("name", kubeconfigs.SAME_REQUESTS)
+@pytest.mark.slow
 def test_the_server_receives_the_same_as_from_kubectl(kubectl, user, name):
     case = kubeconfigs.SAME_REQUESTS[name]
     from_kubectl, from_regrow, said = compare(kubectl, user, case)
@@ -155,6 +156,7 @@ def test_the_server_receives_the_same_as_from_kubectl(kubectl, user, name):
 
 
 @pytest.mark.parametrize("name", kubeconfigs.BOTH_REFUSE)
+@pytest.mark.slow
 def test_what_kubectl_refuses_gets_one_sentence(kubectl, user, name):
     case = kubeconfigs.BOTH_REFUSE[name]
     from_kubectl, from_regrow, said = compare(kubectl, user, case)

@@ -37,7 +37,7 @@ for part in EVERY_PART:
         ({"version": RELEASE}, "not newer"),
         ({"changed": " M app.py"}, "not committed:\n M app.py"),
         ({"changelog": "# Changes\n\n## 0.1.0\n"}, "no section `## Unreleased`"),
-        ({"untested": [PARTS["unit"]]}, "`make test-release` has not passed"),
+        ({"untested": [PARTS["lint"]]}, "`make test-release` has not passed"),
         ({"untested": [PARTS["e2e"]]}, 'make test-all PARTS="e2e"'),
     ],
 )

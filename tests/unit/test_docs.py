@@ -53,7 +53,8 @@ def test_every_link_leads_to_a_page_and_a_heading(page):
 @pytest.mark.parametrize("page", PAGES, ids=relative)
 def test_every_path_exists(page):
     for quoted in re.findall(r"`([^`\n]+)`", prose(page)):
-        if PATH.fullmatch(quoted):
+        # git ignores the file of passes.
+        if PATH.fullmatch(quoted) and quoted != "tests/passed.json":
             assert any(CHECKOUT.glob(quoted.rstrip("/"))), quoted
 
 

@@ -61,6 +61,7 @@ def test_the_command_leads_to_the_demo_on_a_mac(tmp_path, typed, exit_code, said
     assert (done.returncode, said in done.stderr) == (exit_code, True), done.stderr
 
 
+@pytest.mark.slow
 def test_the_light_world_imports_nothing_that_only_linux_has(tmp_path):
     modules = "lab.light.demo, lab.light.first_process, lab.light.kubelets, lab.cloud.assembly"
     environment = os.environ | pretending(tmp_path, "mac")

@@ -50,7 +50,7 @@ def voided_by(file):
 @pytest.mark.parametrize("file", ["LICENSE", "README.md", ".github/workflows/test.yaml"])
 def test_a_change_outside_the_code_voids_no_drill(file):
     voided = voided_by(file)
-    assert PARTS["unit"] in voided
+    assert PARTS["quick_units"] in voided
     assert [part.name for part in voided if part.world] == []
 
 
@@ -106,7 +106,7 @@ def runs(command, test, marker):
 def in_no_tier(file, text, tier="all"):
     """Return the tests of this file that no part runs, each with the marker that hides it."""
     lines = "\n".join(part.run for part in of_tier(tier)).replace("\\\n", "").splitlines()
-    commands = [line for line in lines if line.startswith("pytest ")]
+    commands = [line[line.index("pytest ") :] for line in lines if "pytest " in line]
     names = re.findall(r"^def (test_\w+)", text, re.MULTILINE) if file == LIGHT_DRILLS else [""]
     return [
         (name, marker)
@@ -140,7 +140,7 @@ def test_a_new_folder_or_a_marker_can_leave_a_test_without_a_tier(file, text, ti
 @pytest.mark.parametrize(
     ("part", "page"),
     [
-        ("unit", "docs/settings.md"),
+        ("quick_units", "docs/settings.md"),
         ("rare_faults", "docs/existing-cluster.md"),
         ("released", "docs/settings.md"),
         ("drill-recipes", "docs/workloads.md"),
@@ -211,7 +211,7 @@ def make_would_run(targets):
 
 def test_make_hands_each_part_and_group_to_the_runner():
     targets = {name for part in PARTS.values() for name in (part.name, part.group)} - {"", "docs"}
-    assert set(re.findall(r"--run (\S+)", make_would_run(targets))) == targets
+    assert set(re.findall(r"--(?:run|together) (\S+)", make_would_run(targets))) == targets
 
 
 @pytest.mark.parametrize("release", RELEASES)
@@ -219,7 +219,9 @@ def test_each_released_make_target_still_works(release):
     makefile = subprocess.check_output(["git", "show", f"{release}:Makefile"], text=True)
     rules = re.findall(r"^([a-z][\w -]*):", makefile, re.MULTILINE)
     targets = [*" ".join(rules).split(), *re.findall(r" (drill-[a-z-]+)", makefile)]
-    names = " ".join(re.findall(r"--run (.*)", make_would_run(targets).replace("\\\n", ""))).split()
+    names = " ".join(
+        re.findall(r"--(?:run|together) (.*)", make_would_run(targets).replace("\\\n", ""))
+    ).split()
     for part in named(names):
         drill = part.name.removeprefix("drill-")
         assert part.name in PARTS or drill in (*kinds.KINDS, *existing_kinds.KINDS)
@@ -265,8 +267,10 @@ class Project:
 
     def run(self, *arguments, host="one"):
         """Return the exit code, and the parts that have run."""
-        variables = os.environ | {
+        variables = {
+            "PATH": os.environ["PATH"],
             "PYTHONPATH": str(CHECKOUT),
+            "PYTHONPYCACHEPREFIX": sys.pycache_prefix or "",
             "REGROW_CACHE": f"{self.folder}-cache-{host}",
             "REGROW_STATE": f"{self.folder}-state",
         }
@@ -310,10 +314,10 @@ def test_all_parts_run_again_but_first_those_that_a_release_needs(tmp_path):
 def test_a_tier_runs_all_of_its_parts_and_names_those_that_failed(tmp_path):
     parts = {"one": (QUICK, "false; true"), "two": (QUICK, "touch two"), "a": (OF_A, "touch a")}
     project = Project(tmp_path / "one", **parts)
-    assert project.run("--only-tier", "test") == (1, [])
+    assert project.run("--together", "test") == (1, [])
     assert "FAILED: one." in project.done.stderr
     assert [(project.folder / name).exists() for name in ("two", "a")] == [True, False]
-    assert project.run("--only-tier", "all") == (0, [])
+    assert project.run("--together", "a") == (0, [])
 
 
 def test_a_part_whose_files_change_while_it_runs_has_passed_on_neither_version(tmp_path):
