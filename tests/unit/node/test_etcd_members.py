@@ -100,7 +100,7 @@ def etcdctl(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Any:
         program.write_text(f'#!/bin/sh\ncase "$1" in\n{cases}\nesac\n')
         program.chmod(0o755)
         monkeypatch.setenv("PATH", f"{tmp_path}:/usr/bin:/bin")
-        return Etcd()
+        return Etcd(pki=tmp_path)
 
     return answering
 
