@@ -120,7 +120,6 @@ def test_with_the_default_setting_the_operator_decides() -> None:
     assert (world.effects, announcements(world)) == ([], [])
 
 
-@pytest.mark.slow
 def test_a_pause_keeps_the_machine_until_it_ends() -> None:
     world = with_dead_member()
     world.pauses[SECOND] = Pause(SECOND, NOW + 40 * MINUTE, "repair")

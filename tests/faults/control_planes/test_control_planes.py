@@ -793,7 +793,6 @@ def test_a_pause_at_any_call_stops_the_replacement_which_continues_afterwards(nu
     assert_whole(world)
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("of", [CLUSTER, CONTROL_PLANES])
 def test_nothing_changes_in_etcd_or_the_load_balancer_during_a_pause(of: str) -> None:
     world = a_death()

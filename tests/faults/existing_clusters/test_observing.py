@@ -36,7 +36,6 @@ def a_troubled_cluster() -> World:
     return world
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize(
     ("mode", "value"),
     [

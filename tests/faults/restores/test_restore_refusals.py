@@ -150,7 +150,6 @@ def test_a_majority_with_data_is_never_restored() -> None:
     restores(cluster)
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("subject", [CLUSTER, CONTROL_PLANES, FIRST])
 def test_a_pause_after_the_alert_stops_an_automatic_restore(subject: str) -> None:
     cluster = Cluster.of(3, SURVIVOR)
@@ -174,7 +173,6 @@ def test_a_pause_keeps_stopped_instances_stopped() -> None:
     cluster.recover()
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("lifted_by", ["a day", "the operator"])
 def test_no_second_automatic_restore_begins_within_a_day(lifted_by: str) -> None:
     cluster = Cluster.of(3, SURVIVOR)
@@ -312,7 +310,6 @@ def test_a_survivor_with_an_old_image_blocks_the_restore() -> None:
     restores(cluster)
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("loss", ["stopped", "broken hosts", "a survivor", "all"])
 def test_a_cluster_of_an_earlier_release_restores_nothing_by_itself(loss: str) -> None:
     """Its settings have no REGROW_RESTORE, and its table has only a snapshot's key and time."""

@@ -193,6 +193,15 @@ def test_a_pause_and_observing_hold_everything_but_the_alert(restriction):
     cluster.run_until(lambda: cluster.spread() == {B: 3, C: 3})
 
 
+def test_a_paused_worker_stays_in_service_while_its_neighbour_goes_into_standby():
+    cluster = ZonalCluster()
+    paused, other = cluster.darken(A)
+    cluster.run_until(lambda: cluster.world.nodes[paused].unschedulable)
+    cluster.world.pauses[paused] = pause(paused)
+    cluster.run(6 * MINUTE)
+    assert cluster.done("enter standby") == [other]
+
+
 def test_no_worker_goes_into_standby_while_aws_refuses_the_shift():
     cluster = ZonalCluster()
     cluster.world.zones.refuses_shifts = True
