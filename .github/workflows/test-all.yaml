@@ -41,6 +41,7 @@ jobs:
           PART: ${{ matrix.part }}
           VERSION: ${{ matrix.kubernetes }}
         run: |
+          # A committed file would bring the passes of other parts into the artifact.
           rm -f tests/passed.json
           sudo git config --system --add safe.directory '*'
           sudo env "PATH=$PATH" "LD_LIBRARY_PATH=$LD_LIBRARY_PATH" make test-all PARTS="$PART" KUBERNETES="$VERSION"
