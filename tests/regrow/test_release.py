@@ -85,4 +85,5 @@ def test_tested_code_is_raised_recorded_built_and_tagged(tmp_path):
     assert (clone / "tests/released" / tagged / "stored.json").exists()
     assert f"## {NEXT}" in (clone / "CHANGELOG.md").read_text()
     assert run("git", "status", "--short") == run("git", "ls-files", "tests/passed.json") == ""
-    assert re.search(rf"{tested} \S+ drill-zone-dark on", run("git", "cat-file", "-p", f"v{NEXT}"))
+    tag = run("git", "cat-file", "-p", f"v{NEXT}")
+    assert re.search(rf"{tested} +\S+ drill-zone-dark on", tag)
