@@ -117,7 +117,7 @@ _REASONS: Mapping[str, Mapping[str, str]] = {
         "ec2:DescribeInstances": "read the instance",
         "ssm:DeleteParameter": "delete the bundle when the machine is in service",
         "ssm:ListTagsForResource": "find the bundle's token",
-        "ssm:PutParameter": "write the bundle, which only this instance can read",
+        "ssm:PutParameter": "write the bundle with the token for this instance",
         "create secrets": "make the token",
         "create subjectaccessreviews": "check that the cluster approves no certificate by itself",
         "delete secrets": "delete the token when the machine is in service",
