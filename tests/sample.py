@@ -49,7 +49,8 @@ def pytest_generate_tests(metafunc: pytest.Metafunc) -> Generator[None]:
         # pytest has no public way to drop cases before it builds them.
         cases = [case for case in metafunc._calls if not _is_before_release(case)]
         if len(cases) > CASES_OF_EACH_TEST:
-            metafunc._calls = Random(f"{seed} {test.nodeid}").sample(cases, CASES_OF_EACH_TEST)  # noqa: S311
+            chance = Random(f"{seed} {test.nodeid}")  # noqa: S311
+            metafunc._calls = chance.sample(cases, CASES_OF_EACH_TEST)
 
 
 def _is_before_release(case: Any) -> bool:
