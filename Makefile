@@ -72,7 +72,7 @@ machines: python
 
 # For real machines, programs are compiled while Python packages are installed.
 drill: python ## lose a machine of a cluster and watch it heal; without root, the demo (DRILL=worker|missed|scale-in|spot|health|volume|…; docs/drills.md has them all)
-	@if grep -q '^def test_$(subst -,_,$(DRILL))(' tests/light/test_drills.py; \
+	@if grep -q '^def test_$(subst -,_,$(DRILL))(' tests/light/test_drills.py || [ $(DRILL) = vsphere ]; \
 		then exec $(MAKE) --no-print-directory drill-$(DRILL); fi; \
 		world=$$($(CHOOSE) drill $(DRILL)) || exit; \
 		if [ $$world = light ]; then exec $(MAKE) --no-print-directory demo; fi; \

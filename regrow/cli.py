@@ -28,6 +28,7 @@ from regrow.commands.policy import policy
 from regrow.commands.runbook import runbook
 from regrow.commands.trial import trial
 from regrow.commands.upgrade import upgrade
+from regrow.commands.vsphere import vsphere
 from regrow.errors import INTERRUPTED, NotReadError, deployment_errors, kubernetes_errors
 
 SECTIONS = {
@@ -75,6 +76,7 @@ SECTIONS = {
         clusters.deploy,
     ),
     "Try it without AWS": (demo, local),
+    "Outside AWS": (vsphere,),
 }
 """The commands in the order of use, under the headings of the help."""
 

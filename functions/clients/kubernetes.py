@@ -322,18 +322,18 @@ class KubernetesClient:
     def annotate(self, node: Node, key: str, value: str | None) -> None:
         self._patch(node, {"metadata": {"annotations": {key: value}}})
 
-    def fence(self, node: Node, *, at: datetime) -> None:
+    def fence(self, node: Node, *, at: datetime, cordons: bool = True) -> None:
         """Cordon the Node and taint it as out of service, so that Kubernetes detaches volumes.
 
         A cordon or a taint that the Node has already is not marked as Regrow's. So `remove_marks`
         leaves it in place.
         """
-        annotations = _cordon_annotation(node, at)
+        annotations = _cordon_annotation(node, at) if cordons else {}
         taints = list(node.taints)
         if not node.out_of_service:
             annotations[FENCED_ANNOTATION] = at.isoformat()
             taints.append(_OUT_OF_SERVICE)
-        spec = {"unschedulable": True, "taints": _raw_taints(taints)}
+        spec = {"unschedulable": cordons or node.unschedulable, "taints": _raw_taints(taints)}
         metadata = _annotations_patch(annotations)
         self._patch(node, {"spec": spec, "metadata": metadata})
 

@@ -431,6 +431,7 @@ def node_of(raw: dict[str, Any]) -> Node:
         has_volumes_attached=bool(status.get("volumesAttached")),
         has_volumes_finalizer=VOLUMES_FINALIZER in metadata.get("finalizers", ()),
         deleted_at=parse_timestamp(metadata.get("deletionTimestamp")),
+        system_uuid=status.get("nodeInfo", {}).get("systemUUID", "")[:64],
     )
 
 

@@ -106,7 +106,7 @@ def invalid_pauses(
 ) -> tuple[PauseSetting, ...]:
     """Return the tags and annotations with invalid values, tags first."""
     tags = _tag_settings(groups, instances, at)
-    annotations = [_annotation_setting(machine, node, at) for machine, node in nodes.items()]
+    annotations = [annotation_setting(machine, node, at) for machine, node in nodes.items()]
     settings = (*tags, *annotations)
     return tuple(setting for setting in settings if setting and setting.error)
 
@@ -137,7 +137,7 @@ def _annotation_pause(facts: Facts) -> Pause | None:
     """
     if not isinstance(facts.node, Node) or not _may_be_paused(facts):
         return None
-    setting = _annotation_setting(facts.instance_id, facts.node, facts.observed_at)
+    setting = annotation_setting(facts.instance_id, facts.node, facts.observed_at)
     if setting is None or setting.pause is None:
         return None
     pause = setting.pause
@@ -157,7 +157,7 @@ def _may_be_paused(facts: Facts) -> bool:
     return isinstance(facts.instance, Instance) and facts.instance.state in RUNNING_STATES
 
 
-def _annotation_setting(machine: InstanceId, node: Node, at: datetime) -> PauseSetting | None:
+def annotation_setting(machine: str, node: Node, at: datetime) -> PauseSetting | None:
     """Return the setting in the Node's pause annotation, None if there is no such annotation."""
     text = node.annotations.get(PAUSE_ANNOTATION)
     if text is None:

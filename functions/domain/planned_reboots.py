@@ -56,11 +56,15 @@ def is_planned(problem: HealthProblem, record: RepairRecord, facts: Facts) -> bo
         return False
     silent_since = facts.observed_at - kubelet_silent_for(facts)
     failed_at = began_at(problem, record) if problem.condition else silent_since
-    is_in_maintenance = any(
+    was_cordoned = node.was_cordoned_by_others_before(failed_at + _BEGIN_KNOWN_WITHIN)
+    return is_in_maintenance(node) or was_cordoned
+
+
+def is_in_maintenance(node: Node) -> bool:
+    return any(
         condition.type == "MaintenanceInProgress" and condition.status == "True"
         for condition in node.conditions
     )
-    return is_in_maintenance or node.was_cordoned_by_others_before(failed_at + _BEGIN_KNOWN_WITHIN)
 
 
 def _wait(until: datetime, because: str) -> LongerWait:

@@ -556,6 +556,8 @@ class Node:
     has_volumes_finalizer: bool = False
     # When its deletion was requested. The Node then stays only because of a finalizer.
     deleted_at: datetime | None = None
+    # The UUID in the machine's firmware.
+    system_uuid: str = ""
 
     @property
     def readiness(self) -> Condition | None:

@@ -11,7 +11,7 @@ from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 
 from lab import cluster as local_cluster
-from lab.bench import Figures, commands, measure, memory, month, outages, restores
+from lab.bench import Figures, commands, measure, memory, month, outages, restores, vsphere
 from lab.bench.agent import look_after
 from lab.bench.calls import CASES, count_cases
 from lab.bench.comparing.command import compare
@@ -120,6 +120,9 @@ def _parser() -> argparse.ArgumentParser:
     )
     parser.add_argument(
         "--traffic", action="store_true", help="count the functions' bytes for the cost of a month"
+    )
+    parser.add_argument(
+        "--vsphere", action="store_true", help="time a round over 1,000 VMs; it has limits"
     )
     parser.add_argument("--drain", action="store_true", help="take the drain's figures only")
     parser.add_argument("--volume", action="store_true", help="take the volume's figures only")
@@ -317,6 +320,7 @@ PARTS: dict[str, Callable[[argparse.Namespace], Figures]] = {
     "restore": take_restore,
     "scale": lambda _: about_run() | scale.measure(Progress().say),
     "traffic": lambda _: about_run() | scale.traffic(Progress().say),
+    "vsphere": lambda arguments: about_run() | vsphere.measure(arguments.rounds, Progress()),
 }
 """The parts that have a command-line flag of the same name.
 
@@ -328,6 +332,7 @@ LIMITS = {
     "outages": outages.misses,
     "restore": restores.misses,
     "scale": scale.misses,
+    "vsphere": vsphere.misses,
 }
 
 

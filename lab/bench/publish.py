@@ -11,7 +11,7 @@ from collections.abc import Iterable, Mapping
 from pathlib import Path
 from statistics import median
 
-from lab.bench import Figures, month, request_outage, restores
+from lab.bench import Figures, month, request_outage, restores, vsphere
 from lab.bench.chart import REGROW, chart, seconds
 from lab.bench.comparing.rows import ROWS, Contender
 from lab.bench.scale.scenes import SCENES, SIZES
@@ -68,6 +68,7 @@ def files(figures: Figures) -> dict[Path, str]:
         "model": _of_regrow(rows, ("zone-tainted", "zone-cleaned", "zone-cordoned", "zone-calls")),
         "restore": _restores(figures.get("restore", {})),
         "scale": _scale(figures.get("scale", {}).get("scenes", {})),
+        "vsphere": _lines(vsphere.rows(figures.get("vsphere", {}))),
         "taint": _of_regrow(rows, ("taint",)),
         "functions": _of_regrow(rows, ("cold-start", "first-sweep", "first-sweep-memory")),
     }

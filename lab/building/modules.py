@@ -10,6 +10,7 @@
   Only a test needs it.
 - `cloud_controller`: AWS's cloud controller, to compare Regrow with it. Only a benchmark needs it.
 - `termination_handler`: aws-node-termination-handler, for the same purpose.
+- `vsphere`: govmomi's simulator of vCenter, for the drill `vsphere`.
 
 go.mod pins the versions of all modules, and go.sum their checksums. The cache keeps the programs
 under a digest of everything that they depend on.
@@ -89,6 +90,7 @@ TERMINATION_HANDLER = Target(
     ("github.com/aws/aws-node-termination-handler/cmd",),
     title="the Node Termination Handler",
 )
+VCENTER = Target("vsphere", inlined=False, title="the simulator of vCenter")
 # It has the flags of MACHINE and most of its versions of modules, so that Go reuses those packages.
 # `lab.building.services` adds the folder flanneld.
 SERVICES = Target(

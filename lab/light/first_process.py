@@ -75,14 +75,14 @@ def _run(paths: WorldPaths) -> None:
         servers.start("etcd")
         servers.start("kube-apiserver")
         with _aws(paths, settings, machines):
-            from lab.light.kubelets import Kubelets
+            from lab.light.kubelets import Kubelets, instance_node
 
             servers.await_api()
             servers.start("kube-controller-manager")
             servers.start("kube-scheduler")
             volumes.create_storage_classes(servers.api)
             print("up", flush=True)
-            kubelets = Kubelets(servers.api, machines)
+            kubelets = Kubelets(servers.api, machines.boots, instance_node)
             _repeat(servers.require_running, kubelets.step, partial(volumes.step, servers.api))
     finally:
         servers.stop()

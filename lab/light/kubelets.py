@@ -10,7 +10,7 @@ import base64
 import re
 import time
 from collections import defaultdict
-from collections.abc import Iterator, Mapping
+from collections.abc import Callable, Iterator, Mapping
 from contextlib import contextmanager
 from datetime import UTC, datetime
 from typing import cast
@@ -20,7 +20,7 @@ from moto.ec2.models import ec2_backends
 from lab.cloud.compute.ec2 import MachinesBackend
 from lab.cloud.extension import ACCOUNT, REGION
 from lab.light.api import Api, ApiError, Object
-from lab.light.machines import KUBELET_STOPPED, PlayedMachines
+from lab.light.machines import KUBELET_STOPPED
 from lab.light.volumes import TOPOLVM_NODE, volumes_by_claim
 from lab.machines.fake_nodes import lease_of, node_of
 
@@ -33,9 +33,17 @@ _LEASES = "/apis/coordination.k8s.io/v1/namespaces/kube-node-lease/leases"
 
 
 class Kubelets:
-    def __init__(self, api: Api, machines: PlayedMachines) -> None:
+    """`boots` returns the boot ID of each running machine, and `new_node` the Node of a boot."""
+
+    def __init__(
+        self,
+        api: Api,
+        boots: Callable[[], Mapping[str, str]],
+        new_node: Callable[[str, str], Object],
+    ) -> None:
         self._api = api
-        self._machines = machines
+        self._boots = boots
+        self._new_node = new_node
         self._registered: set[str] = set()
         """The IDs of the boots in which a Node was registered."""
         self._renewed_at: dict[str, float] = {}
@@ -48,7 +56,7 @@ class Kubelets:
         for pod in self._api.items("/api/v1/pods"):
             pods[pod["spec"].get("nodeName")].append(pod)
         volumes = volumes_by_claim(self._api)
-        for machine, boot_id in self._machines.boots().items():
+        for machine, boot_id in self._boots().items():
             if not self._has_waited(boot_id, BOOT_S):
                 continue
             with _unless_outdated():
@@ -56,7 +64,7 @@ class Kubelets:
                     self._registered.add(boot_id)
                     self._report(nodes[machine], boot_id, pods[machine], volumes)
                 elif boot_id not in self._registered:
-                    self._api.send("POST", "/api/v1/nodes", _node(machine, boot_id))
+                    self._api.send("POST", "/api/v1/nodes", self._new_node(machine, boot_id))
 
     def _report(
         self, node: Object, boot_id: str, pods: list[Object], volumes: Mapping[str, str | None]
@@ -67,7 +75,7 @@ class Kubelets:
         self._renew_lease(node)
         if not _is_ready(node) or status["nodeInfo"]["bootID"] != boot_id:
             self._api.patch(
-                f"/api/v1/nodes/{name}/status", {"status": _node(name, boot_id)["status"]}
+                f"/api/v1/nodes/{name}/status", {"status": self._new_node(name, boot_id)["status"]}
             )
         in_use = sorted({volume for pod in pods for volume in _volumes(pod, volumes) if volume})
         if in_use != status.get("volumesInUse", []):
@@ -140,7 +148,7 @@ def _unless_outdated() -> Iterator[None]:
             raise
 
 
-def _node(machine: str, boot_id: str) -> Object:
+def instance_node(machine: str, boot_id: str) -> Object:
     instance = cast(MachinesBackend, ec2_backends[ACCOUNT][REGION]).machine(machine)
     node = node_of(
         {

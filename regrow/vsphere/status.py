@@ -1,0 +1,73 @@
+"""`regrow vsphere status`: one look at the Nodes and their VMs, as data and as text."""
+
+from __future__ import annotations
+
+from typing import Any
+
+from rich.console import Group, RenderableType
+
+from functions.domain.printable import listed
+from functions.errors import RegrowError
+from regrow.texts.output import table
+from regrow.vsphere.decision import HEALTHY, decide
+from regrow.vsphere.facts import Facts, Vm
+from regrow.vsphere.observer import Observation
+from regrow.vsphere.record import Repair
+from regrow.vsphere.reports import next_step
+from regrow.vsphere.vcenter import VCenter
+
+
+def answer_of(seen: Observation, vcenter: VCenter) -> dict[str, Any]:
+    nodes = [_node(facts, seen) for facts in seen.nodes]
+    return {
+        "healthy": not seen.problem and all(one["state"] == HEALTHY for one in nodes),
+        "problem": seen.problem or None,
+        "warnings": [] if seen.problem else _warnings(seen, vcenter),
+        "nodes": nodes,
+    }
+
+
+def text_of(answer: dict[str, Any]) -> RenderableType:
+    nodes = answer["nodes"]
+    troubled = [one for one in nodes if one["state"] != HEALTHY]
+    parts: list[RenderableType] = [
+        f"{len(nodes) - len(troubled)} of {len(nodes)} Nodes are healthy."
+    ]
+    if troubled:
+        rows = table("NODE", "VM", "HOST", "STATE", "WHY")
+        for one in troubled:
+            rows.add_row(*(one[key] or "-" for key in ("name", "vm", "host", "state", "reason")))
+        parts += ["", rows]
+    notes = [answer["problem"], *(f"Warning: {one}" for one in answer["warnings"])]
+    if notes := [one for one in notes if one]:
+        parts += ["", *notes]
+    return Group(*parts)
+
+
+def _node(facts: Facts, seen: Observation) -> dict[str, Any]:
+    decision, vm = decide(facts, seen.at), facts.vm if isinstance(facts.vm, Vm) else None
+    return {
+        "name": facts.node.name,
+        "vm": vm and vm.name,
+        "host": vm and vm.host,
+        "power": vm and vm.power.value,
+        "out_of_service": facts.node.out_of_service,
+        "state": decision.state,
+        "reason": next_step(decision),
+        "action": decision.action and decision.action.value,
+    }
+
+
+def _warnings(seen: Observation, vcenter: VCenter) -> list[str]:
+    try:
+        without_ha = vcenter.clusters_without_ha({vm.cluster for vm in seen.vms})
+        missing = vcenter.missing_privileges(seen.worker_vms, Repair)
+    except RegrowError as error:
+        return [str(error)]
+    warnings = [f"{one} --repair needs it." for one in missing]
+    if without_ha:
+        warnings.append(
+            f"vSphere HA is off in {listed(without_ha)}. Nothing restarts the VMs of a dead host "
+            "there, and Regrow only reports them."
+        )
+    return warnings
