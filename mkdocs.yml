@@ -54,6 +54,7 @@ nav:
       - docs/protecting.md
       - docs/terraform.md
       - docs/distributions.md
+      - docs/vsphere.md
       - docs/install.md
       - docs/connecting.md
       - docs/workloads.md

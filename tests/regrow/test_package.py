@@ -42,6 +42,12 @@ class Environment:
         done = self.run("pip", "install", "--quiet", requirement)
         assert done.returncode == 0, done.stderr
 
+    def wheel(self) -> Path:
+        built = self.run("pip", "wheel", "--no-deps", "--quiet", str(CHECKOUT))
+        assert built.returncode == 0, built.stderr
+        (wheel,) = self.folder.glob("regrow-*.whl")
+        return wheel
+
 
 def interpreter(python: str) -> Path | str:
     """Return the running Python if it has this version, or else a cached one from conda-forge."""
@@ -81,8 +87,17 @@ def test_an_installed_package_has_the_command_and_the_run_books(tmp_path: Path) 
     local = environment.run("regrow", "local", "status")
     assert local.returncode == 1
     assert "pip install 'regrow[local]'" in local.stderr
+    assert "pip install 'regrow[vsphere]'" in environment.run("regrow", "vsphere").stderr
     packages = {path.name for path in environment.programs.parent.glob("lib/*/site-packages/*")}
     assert packages.isdisjoint({"functions", "infra", "lab", "app.py"})
+
+
+@pytest.mark.before_release
+def test_the_wheel_brings_the_client_for_vcenter_with_its_extra(tmp_path: Path) -> None:
+    environment = Environment(tmp_path, OLDEST)
+    environment.install(f"{environment.wheel()}[vsphere]")
+    refused = environment.run("regrow", "vsphere", "--server", "http://vcenter", "--user", "me")
+    assert "--server must be" in refused.stderr
 
 
 @pytest.mark.before_release
@@ -93,10 +108,7 @@ def test_a_cluster_heals_with_nothing_but_the_installed_package(
     environment = Environment(tmp_path, python)
     requirement = f"regrow[local] @ git+file://{CHECKOUT}"
     if source == "wheel":
-        built = environment.run("pip", "wheel", "--no-deps", "--quiet", str(CHECKOUT))
-        assert built.returncode == 0, built.stderr
-        (wheel,) = tmp_path.glob("regrow-*.whl")
-        requirement = f"{wheel}[local]"
+        requirement = f"{environment.wheel()}[local]"
     environment.install(requirement)
 
     # In the shared cache, a demo that a developer has kept would be in the way.

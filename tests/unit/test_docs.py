@@ -101,7 +101,7 @@ def test_every_command_has_its_options(page):
             continue
         command = main.get_command(click.Context(main), name)
         assert command is not None, line
-        if isinstance(command, click.Group) and arguments:
+        if isinstance(command, click.Group) and arguments and arguments[0][0] != "-":
             command = command.commands[arguments[0]]
         known = {option for parameter in command.params for option in parameter.opts}
         given = {argument for argument in arguments if argument.startswith("-")}
@@ -117,7 +117,7 @@ def test_every_make_command_has_its_target_and_its_drill(arguments):
     for assignment in assignments:
         variable, value = assignment.split("=")
         assert f"$({variable})" in makefile or f"export {variable}" in makefile
-        assert variable != "DRILL" or value in DRILLS
+        assert variable != "DRILL" or value in DRILLS or f"drill-{value}" in PARTS_AND_GROUPS
 
 
 def test_the_page_of_drills_lists_every_drill_and_no_other():

@@ -71,6 +71,10 @@ class Cluster:
         self.vm(name).PowerOffVM_Task()
         until(lambda: not self.simulator.vms()[name]["on"])
 
+    def turn_on(self, name):
+        self.vm(name).PowerOnVM_Task()
+        until(lambda: self.simulator.vms()[name]["on"])
+
     def disconnect_host_of(self, name):
         vim.HostSystem(self.vms[name]["host"], self.person._stub).DisconnectHost_Task()
 
