@@ -77,7 +77,9 @@ def vsphere(running: click.Context, /, *, heal: bool, repair: bool, **connection
         from regrow.vsphere.reports import Reports
 
         logging.Formatter.converter = time.gmtime
-        logging.basicConfig(format="%(asctime)s %(levelname)s %(message)s", datefmt="%FT%TZ")
+        # The warnings of urllib3 have URLs, and that of Slack is a secret.
+        line = "%(asctime)s %(levelname)s %(message)s"
+        logging.basicConfig(format=line, datefmt="%FT%TZ", level=logging.ERROR)
         log = logging.getLogger("regrow.vsphere")
         log.setLevel(logging.INFO)
         mode = Mode.REPAIR if repair else Mode.HEAL if heal else Mode.REPORT

@@ -71,9 +71,12 @@ def _read_context(name: str | None) -> Context:
     where = printable(os.pathsep.join(paths))
     unused = "".join(f" Regrow does not use {name}." for name in _FALLBACKS if os.environ.get(name))
     if merged is None:
+        advice = ", or name a cluster where Regrow is installed with --cluster"
+        command = click.get_current_context(silent=True)
+        if command and "cluster" not in command.params:
+            advice = ""
         raise UserMustActError(
-            f"There is no kubeconfig at {where}. Set KUBECONFIG, or name a cluster where Regrow "
-            f"is installed with --cluster.{unused}"
+            f"There is no kubeconfig at {where}. Set KUBECONFIG{advice}.{unused}"
         )
     if not merged.contexts:
         raise KubeconfigError(f"{where} has no context.{unused}".removesuffix("."))

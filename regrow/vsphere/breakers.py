@@ -16,7 +16,7 @@ from functions.domain.circuit_breaker import (
     find_open_breakers,
 )
 from functions.domain.resources import InstanceId
-from regrow.vsphere.facts import Facts, Vm
+from regrow.vsphere.facts import Facts, Power, Vm
 
 _WORKERS = "the workers"
 
@@ -48,11 +48,12 @@ def _host(facts: Facts) -> str:
 
 def _health(facts: Facts, zone: str) -> InstanceHealth:
     node, is_silent = facts.node, facts.kubelet.silent_for is not None
+    is_on = isinstance(facts.vm, Vm) and facts.vm.power is Power.ON
     return InstanceHealth(
         InstanceId(node.name),
-        "the control planes" if node.is_server else _WORKERS,
+        "the control planes" if facts.is_control_plane else _WORKERS,
         zone,
-        # The silence of a Node that is out of service has a known cause.
-        is_unhealthy=is_silent and not node.out_of_service,
+        # The silence of a tainted Node has a known cause, until its VM is on again.
+        is_unhealthy=is_silent and (is_on or not node.out_of_service),
         is_unavailable=is_silent,
     )

@@ -36,6 +36,14 @@ BOOTS_WITHIN = next(
 EVENT_SHOWS_WITHIN = timedelta(minutes=2)
 MAX_TRIES = 3
 _CLOCKS_AGREE_WITHIN = timedelta(minutes=5)
+# A stopped process forgets no record. One that is so much older than the failure is not about it.
+_OTHER_FAILURE_AFTER = timedelta(hours=1)
+_WAIT_AFTER = {
+    Outcome.ACCEPTED: BOOTS_WITHIN,
+    Outcome.UNKNOWN: EVENT_SHOWS_WITHIN,
+    # A guest that reboots by itself causes no event, and runs no VMware Tools meanwhile.
+    Outcome.NO_TOOLS: BOOTS_WITHIN - SILENT_FOR,
+}
 _EVENT_OF = {
     Repair.POWER_ON: EventKind.POWERED_ON,
     Repair.REBOOT_GUEST: EventKind.REBOOT_REQUESTED,
@@ -75,7 +83,7 @@ class Decision:
 def decide(facts: Facts, at: datetime) -> Decision:
     """Return what the Node needs now. The first pause or doubt that applies stops each action."""
     if facts.kubelet.silent_for is None:
-        decision = _for_answering(facts)
+        decision = _for_answering(facts, at)
     else:
         decision = _for_silent(facts, facts.kubelet.silent_for, at)
     if decision.action and (pause := _pause(facts.node, at)):
@@ -91,14 +99,16 @@ def _pause(node: Node, at: datetime) -> str:
     return str(setting.pause) if setting and setting.pause and at < setting.pause.until else ""
 
 
-def _for_answering(facts: Facts) -> Decision:
+def _for_answering(facts: Facts, at: datetime) -> Decision:
     node, vm, alive_for = facts.node, facts.vm, facts.kubelet.alive_for
     if facts.kubelet.renewed_at is None:
         return Decision("NoLease", "It has no Lease, so Regrow cannot tell whether it is alive.")
     if alive_for is None:
         return Decision(WAITING, "Regrow has not seen its Lease change yet.")
     if isinstance(vm, Vm) and not vm.unreachable and vm.power is not Power.ON:
-        return Decision(WAITING, f"Its VM {vm.name} is not on, but its Lease is recent.")
+        lasts = at - (facts.unchanged_since or at) >= OFF_FOR
+        reason = f"Its kubelet answers, but the VM with its UUID, {vm.name}, is not on."
+        return Decision("VmAmbiguous" if lasts else WAITING, reason)
     # This does not wait for Ready, because the taint may keep the network plugin's pod away.
     if FENCED_ANNOTATION in node.annotations:
         return Decision("Back", "Its kubelet answers again.", Change.UNTAINT)
@@ -109,7 +119,8 @@ def _for_answering(facts: Facts) -> Decision:
     if isinstance(vm, Vm) and vm.unreachable:
         return Decision("VmUnreachable", f"Its kubelet answers, but {vm.unreachable}.")
     if not node.ready:
-        return Decision(WAITING, "Its kubelet answers, but the Node is not Ready.")
+        state = "NodeNotReady" if at - _failed_at(node, at) >= SILENT_FOR else WAITING
+        return Decision(state, "Its kubelet answers, but the Node is not Ready.")
     return Decision(HEALTHY, "Its kubelet answers.")
 
 
@@ -127,7 +138,7 @@ def _for_silent(facts: Facts, silent_for: timedelta, at: datetime) -> Decision:
         return Decision("VmSuspended", f"Its VM {vm.name} is suspended. Resume it or power it off.")
     is_off = vm.power is Power.OFF
     seen = f"Its VM {vm.name} is {'off' if is_off else 'on, but its kubelet is silent'}."
-    if facts.node.is_server:
+    if facts.is_control_plane:
         decision = Decision("ControlPlaneDown", "Regrow only reports control planes.")
     elif breaker := _breaker(facts, is_off=is_off):
         decision = Decision("CircuitBreakerOpen", f"Regrow changes nothing: {breaker}.")
@@ -159,12 +170,15 @@ def _for_off(facts: Facts, vm: Vm, silent_for: timedelta, at: datetime) -> Decis
     due = min(seen_at, max(event_at, at - silent_for - CHECK_EVERY)) + OFF_FOR
     if at < due:
         return _wait("It may be in a restart", due)
-    if not node.out_of_service:
+    if not node.out_of_service and (facts.saw_change or event_at < at):
         return Decision("VmOff", "", Change.TAINT)
-    if FENCED_ANNOTATION not in node.annotations or node.unschedulable:
-        return Decision("VmLeftOff", "Someone has cordoned or tainted the Node, so it stays off.")
     if facts.events is None:
-        return _EVENTS_NOT_READ
+        return _without_events(facts)
+    if not node.out_of_service:
+        return Decision("VmAmbiguous", "No event says since when, so it may be an old copy.")
+    if FENCED_ANNOTATION not in node.annotations or node.unschedulable or node.deleted_at:
+        by_others = "Someone has cordoned, tainted or deleted the Node, so it stays off."
+        return Decision("VmLeftOff", by_others)
     if why := _why_it_stays_off(vm, stop):
         return Decision("VmLeftOff", f"{why}, so it stays off.")
     if node.has_volumes_attached:
@@ -185,23 +199,24 @@ def _why_it_stays_off(vm: Vm, events: Sequence[VmEvent]) -> str:
             return f"{one.user or 'Someone'} has turned it off"
     if vm.was_shut_down:
         return "Someone has shut it down"
-    return "vCenter does not say why" if vm.was_shut_down is None and not stops else ""
+    has_crashed = stops and vm.was_shut_down is False
+    return "" if has_crashed else "vCenter does not say why"
 
 
 def _for_hung(facts: Facts, silent_for: timedelta, at: datetime) -> Decision:
-    node, readiness = facts.node, facts.node.readiness
-    due = max(at - silent_for, facts.unchanged_since or at - silent_for) + SILENT_FOR
+    node, due = facts.node, at - silent_for + SILENT_FOR
+    if facts.unchanged_since:
+        due = max(due, facts.unchanged_since + (BOOTS_WITHIN if facts.saw_change else SILENT_FOR))
     if at < due:
         return _wait("It may recover", due)
     if node.ready:
         return Decision("KubeletSilent", "Kubernetes still calls the Node Ready, so Regrow waits.")
-    if node.unschedulable or is_in_maintenance(node):
-        failed_at = readiness and readiness.since
-        if at < (until := (failed_at or at) + PLANNED_WORK_ENDS_WITHIN):
-            planned = _wait("The Node is cordoned or in maintenance", until)
-            return replace(planned, state="NodeInMaintenance")
+    planned_until = _failed_at(node, at) + PLANNED_WORK_ENDS_WITHIN
+    if (node.unschedulable or is_in_maintenance(node)) and at < planned_until:
+        planned = _wait("The Node is cordoned or in maintenance", planned_until)
+        return replace(planned, state="NodeInMaintenance")
     if facts.events is None:
-        return _EVENTS_NOT_READ
+        return _without_events(facts)
     # Any of these events may begin a boot, whether a person, vSphere HA or Regrow caused it.
     due = max([due, *(one.at + BOOTS_WITHIN for one in facts.events)])
     return _next_repair(facts, (Repair.REBOOT_GUEST, Repair.RESET), at, due)
@@ -212,12 +227,13 @@ def _next_repair(facts: Facts, steps: Sequence[Repair], at: datetime, due: datet
     record, events = record_of(facts.node), facts.events or ()
     if record is None:
         return Decision("RecordInvalid", f"Delete its invalid annotation {RECORD_ANNOTATION}.")
+    if all(one.at + _OTHER_FAILURE_AFTER < _failed_at(facts.node, at) for one in record.values()):
+        record = {}
     left = [step for step in steps if not _is_over(step, record.get(step), events)]
     if steps[0] is not Repair.POWER_ON:
-        boots = (one for one in record.values() if one.outcome is Outcome.ACCEPTED)
-        due = max([due, *(one.at + BOOTS_WITHIN for one in boots)])
-    unsure = (one for one in record.values() if one.outcome is Outcome.UNKNOWN)
-    due = max([due, *(one.at + EVENT_SHOWS_WITHIN for one in unsure)])
+        due = max([due, *(one.at + _WAIT_AFTER[one.outcome] for one in record.values())])
+    elif (last := record.get(Repair.POWER_ON)) and last.outcome is Outcome.UNKNOWN:
+        due = max(due, last.at + EVENT_SHOWS_WITHIN)
     if at < due:
         return _wait("It may be booting", due)
     if not left:
@@ -241,4 +257,12 @@ def _wait(because: str, until: datetime) -> Decision:
     return Decision(WAITING, f"{because}, so Regrow waits until {until:%T} UTC.", until=until)
 
 
-_EVENTS_NOT_READ = Decision(WAITING, "Regrow reads the VM's events in one of the next rounds.")
+def _without_events(facts: Facts) -> Decision:
+    if facts.events_error:
+        return Decision("EventsUnreadable", f"Regrow does not restart it. {facts.events_error}")
+    return Decision(WAITING, "Regrow reads the VM's events in one of the next rounds.")
+
+
+def _failed_at(node: Node, at: datetime) -> datetime:
+    """Return when the condition Ready last changed."""
+    return (node.readiness and node.readiness.since) or node.created_at or at

@@ -9,6 +9,8 @@ from enum import Enum, IntEnum
 from functions.domain.circuit_breaker import CircuitBreaker
 from functions.domain.resources import Node
 
+_OLDER_ROLES = frozenset({"node-role.kubernetes.io/master", "node-role.kubernetes.io/controlplane"})
+
 
 class Mode(IntEnum):
     """What the operator allows. Each mode includes those before it."""
@@ -96,8 +98,9 @@ class Kubelet:
 class Facts:
     """The facts about one Node.
 
-    `unchanged_since` is when Regrow first saw the VM in its present state, None in a single look.
-    `events` are the VM's, oldest first, and None if this round has not read them.
+    - `unchanged_since`: when Regrow first saw the VM in its present state, None in a single look.
+    - `saw_change`: Regrow had seen it in another state until then.
+    - `events`: the VM's, oldest first. None if this round has not read them.
     """
 
     node: Node
@@ -106,3 +109,9 @@ class Facts:
     unchanged_since: datetime | None = None
     events: tuple[VmEvent, ...] | None = None
     breakers: tuple[CircuitBreaker, ...] = ()
+    saw_change: bool = False
+    events_error: str = ""
+
+    @property
+    def is_control_plane(self) -> bool:
+        return self.node.is_server or not _OLDER_ROLES.isdisjoint(self.node.labels)

@@ -11,7 +11,7 @@ from threading import Event
 from functions.clients.kubernetes import KubernetesClient
 from functions.domain.leases import CHECK_EVERY
 from functions.domain.resources import Node
-from functions.errors import ConfigurationError, ConflictError, RegrowError
+from functions.errors import ConfigurationError, ConflictError, RegrowError, RetryableError
 from regrow.vsphere.decision import HEALTHY, Change, Decision, decide
 from regrow.vsphere.facts import Facts, Mode, Vm
 from regrow.vsphere.observer import Observation, Observer
@@ -25,10 +25,9 @@ log = logging.getLogger(__name__)
 _READ_ALL_EVERY = timedelta(minutes=1)
 _CHECK_PRIVILEGES_EVERY = timedelta(hours=1)
 # Later than this, an action waits for the facts of the next round.
-_FACTS_LAST = timedelta(seconds=15)
+_FACTS_LAST = timedelta(seconds=20)
 _LONGEST_BACKOFF = timedelta(seconds=30)
-# After a round of more than 35 s, Leases count as new, so no kubelet would ever be silent.
-_SLOW_ROUND = timedelta(seconds=35)
+_TOO_SLOW = "Reading the cluster took more than 20 s. While it is this slow, Regrow heals nothing."
 
 
 class Healer:
@@ -64,8 +63,6 @@ class Healer:
             self._reports.problem("Kubernetes", "")
             self._backoff = timedelta(0)
         self._reports.flush()
-        slow = "A round took more than 35 s. While rounds are this slow, Regrow heals nothing."
-        self._reports.problem("slow rounds", slow if self._clock() - began > _SLOW_ROUND else "")
         return max(next_at, began + timedelta(seconds=1))
 
     def _heal(self, began: datetime) -> list[datetime]:
@@ -75,6 +72,7 @@ class Healer:
             return []
         seen = self._observer.observe(kubelets)
         self._reports.problem("vCenter", seen.problem)
+        self._reports.problem("slow rounds", _TOO_SLOW if seen.at - began > _FACTS_LAST else "")
         self._reports.keep_only({facts.node.name for facts in seen.nodes})
         decisions = [(facts, decide(facts, seen.at)) for facts in seen.nodes]
         is_calm = not seen.problem and all(one.state == HEALTHY for _, one in decisions)
@@ -82,8 +80,9 @@ class Healer:
         # Changes of Nodes come first, because they are quick and pods wait for them.
         for facts, decision in sorted(decisions, key=lambda pair: pair[1].needs):
             if decision.action and decision.needs <= self._mode:
-                self._act(facts, decision, seen.at + _FACTS_LAST)
-            else:
+                self._act(facts, decision, began + _FACTS_LAST)
+            # Without vCenter, it is not known whether a problem of the VM has ended.
+            elif not (seen.problem and decision.state == HEALTHY):
                 self._reports.state(facts.node, decision, seen.at)
         if not seen.problem:
             self._check_setup(seen)
@@ -119,7 +118,7 @@ class Healer:
                 self._kubernetes.annotate(node, RECORD_ANNOTATION, None)
             self._reports.action(node, decision, at)
         except ConflictError:
-            log.info("%s: It has just changed, so the next round decides again.", node.name)
+            log.info("%s: The facts are outdated, so the next round decides again.", node.name)
         except RegrowError as error:
             self._reports.failure(node, decision, error, at)
 
@@ -130,10 +129,16 @@ class Healer:
         # A call that vCenter would refuse must not use up the repair.
         if missing := self._vcenter.missing_privileges([vm], [repair]):
             raise ConfigurationError(missing[0])
+        if self._clock() > deadline:
+            raise RetryableError("vCenter answers too slowly.")
         self._kubernetes.annotate(node, RECORD_ANNOTATION, record_text(record))
         # The patch also succeeds for a Node that is gone, and the kubelet may have come back.
         is_silent = self._kubernetes.lease_renewed_at(node.name) == facts.kubelet.renewed_at
-        if not (is_silent and self._with_record(node, record)) or self._clock() > deadline:
+        current = self._with_record(node, record)
+        if current is None or not is_silent or self._clock() > deadline:
+            if current:
+                earlier = node.annotations.get(RECORD_ANNOTATION)
+                self._kubernetes.annotate(current, RECORD_ANNOTATION, earlier)
             raise ConflictError(node.name)
         outcome = self._vcenter.repair(vm, repair)
         no_tools = "Regrow cannot reboot the guest, because VMware Tools is not running."

@@ -8,6 +8,7 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass, replace
 from datetime import datetime, timedelta
+from typing import NamedTuple
 
 from functions.clients.kubernetes import KubernetesClient
 from functions.domain.circuit_breaker import CircuitBreaker, leases_unreadable
@@ -19,8 +20,9 @@ from regrow.vsphere.facts import VCENTER_UNREADABLE, Facts, Kubelet, NoVm, Vm
 from regrow.vsphere.matching import match
 from regrow.vsphere.vcenter import VCenter
 
-# Events cost a call for each VM. With more silent Nodes than this, they take turns.
+# Events cost a call for each VM. If that takes too many calls or too long, the VMs take turns.
 _EVENTS_A_ROUND = 20
+_EVENTS_WITHIN = timedelta(seconds=5)
 
 
 @dataclass(frozen=True)
@@ -37,7 +39,13 @@ class Observation:
 
     @property
     def worker_vms(self) -> list[Vm]:
-        return [one.vm for one in self.nodes if isinstance(one.vm, Vm) and not one.node.is_server]
+        return [one.vm for one in self.nodes if isinstance(one.vm, Vm) and not one.is_control_plane]
+
+
+class _State(NamedTuple):
+    value: object
+    since: datetime
+    was_other: bool
 
 
 class Observer:
@@ -49,7 +57,7 @@ class Observer:
         self._kubernetes, self._vcenter, self._clock = kubernetes, vcenter, clock
         self._readings: tuple[LeaseReading, ...] = ()
         self._alive_since: dict[str, datetime] = {}
-        self._states: dict[str, tuple[object, datetime]] = {}
+        self._states: dict[str, _State] = {}
         self._events_read_at: dict[str, datetime] = {}
         self._breakers: dict[str, CircuitBreaker] = {}
 
@@ -110,28 +118,39 @@ class Observer:
         self, nodes: list[Node], kubelets: Mapping[str, Kubelet], *, watches: bool
     ) -> list[Facts]:
         vms, at = match(nodes, self._vcenter.vms()), self._clock()
-        known = {name: vm for name, vm in vms.items() if isinstance(vm, Vm)}
-        states = {}
-        for name, vm in known.items():
-            state, before = (vm.id, vm.power, vm.unreachable), self._states.get(name)
-            states[name] = before if before and before[0] == state else (state, at)
+        cluster, states = {}, {}
+        for node in nodes:
+            name, vm = node.name, vms[node.name]
+            facts = Facts(node, kubelets.get(name, Kubelet()), vm)
+            if watches and isinstance(vm, Vm):
+                value, state = (vm.id, vm.power, vm.unreachable), self._states.get(name)
+                if state is None or state.value != value:
+                    state = _State(value, at, was_other=state is not None)
+                states[name] = state
+                facts = replace(facts, unchanged_since=state.since, saw_change=state.was_other)
+            cluster[name] = facts
         self._states = states
-        silent = [name for name in known if kubelets.get(name, Kubelet()).silent_for]
+        self._add_events(cluster, at, takes_turns=watches)
+        return list(cluster.values())
+
+    def _add_events(self, cluster: dict[str, Facts], at: datetime, *, takes_turns: bool) -> None:
+        """Read the events of the silent Nodes' VMs, first of those that have waited longest."""
+        silent = {
+            name: one.vm
+            for name, one in cluster.items()
+            if one.kubelet.silent_for and isinstance(one.vm, Vm) and not one.vm.unreachable
+        }
         never = at - timedelta(days=1)
         read_at = {name: self._events_read_at.get(name, never) for name in silent}
-        chosen = sorted(silent, key=read_at.__getitem__)[: _EVENTS_A_ROUND if watches else None]
-        self._events_read_at = read_at | dict.fromkeys(chosen, at)
-        events = {name: self._vcenter.events(known[name]) for name in chosen}
-        return [
-            Facts(
-                node,
-                kubelets.get(node.name, Kubelet()),
-                vms[node.name],
-                states[node.name][1] if watches and node.name in states else None,
-                events.get(node.name),
-            )
-            for node in nodes
-        ]
+        self._events_read_at = read_at
+        for count, name in enumerate(sorted(silent, key=read_at.__getitem__)):
+            if takes_turns and (count == _EVENTS_A_ROUND or self._clock() > at + _EVENTS_WITHIN):
+                return
+            read_at[name] = at
+            try:
+                cluster[name] = replace(cluster[name], events=self._vcenter.events(silent[name]))
+            except RegrowError as error:
+                cluster[name] = replace(cluster[name], events_error=str(error))
 
 
 def _by_its_clock(lease: Lease, at: datetime) -> Kubelet:

@@ -18,15 +18,19 @@ from regrow.vsphere.record import Repair
 
 log = logging.getLogger(__name__)
 
-ACTIONS = {
-    Change.TAINT: ("TaintedOutOfService", "taint the Node out of service, so that its pods move"),
-    Change.UNTAINT: ("TaintRemoved", "remove the out-of-service taint"),
-    Change.FORGET: ("RepairsForgotten", "forget the earlier repairs"),
-    Repair.POWER_ON: ("PoweringOn", "power the VM on"),
-    Repair.REBOOT_GUEST: ("RebootingGuest", "reboot the guest"),
-    Repair.RESET: ("Resetting", "reset the VM"),
+# Each action has the reason of its event, its words, and the words for when it is done.
+_ACTIONS = {
+    Change.TAINT: (
+        "TaintedOutOfService",
+        "taint the Node out of service, so that its pods move",
+        "has tainted the Node out of service, so that its pods move",
+    ),
+    Change.UNTAINT: ("TaintRemoved", "remove its taint", "has removed its taint"),
+    Change.FORGET: ("", "forget the earlier repairs", ""),
+    Repair.POWER_ON: ("PoweringOn", "power the VM on", "is powering the VM on"),
+    Repair.REBOOT_GUEST: ("RebootingGuest", "reboot the guest", "is rebooting the guest"),
+    Repair.RESET: ("Resetting", "reset the VM", "is resetting the VM"),
 }
-"""The reason of each action's event, and the action in words."""
 _EVENTS_A_ROUND = 50
 _SLACK_LINES = 20
 _KEPT = 1000
@@ -37,7 +41,7 @@ def next_step(decision: Decision) -> str:
     """Return the reason, with the action that is due and the option that allows it."""
     if decision.action in (None, Change.FORGET):
         return decision.reason
-    words = ACTIONS[decision.action][1]
+    words = _ACTIONS[decision.action][1]
     return f"{decision.reason} With {decision.needs.option}, Regrow will {words}."
 
 
@@ -72,13 +76,13 @@ class Reports:
         """Report the action that Regrow has taken."""
         if decision.action is None or decision.action is Change.FORGET:
             return
-        reason, words = ACTIONS[decision.action]
-        note = f"{decision.reason} {result or f'Regrow has acted to {words}.'}"
+        reason, _, done = _ACTIONS[decision.action]
+        note = f"{decision.reason} {result or f'Regrow {done}.'}"
         self._states[node.name] = reason
         self._tell(node, NodeEvent(reason, note, is_warning=decision.state != "Back"), at)
 
     def failure(self, node: Node, decision: Decision, error: RegrowError, at: datetime) -> None:
-        words = ACTIONS[decision.action][1] if decision.action else "act"
+        words = _ACTIONS[decision.action][1] if decision.action else "act"
         note = f"{decision.reason} Regrow could not {words}. {error}"
         self._once(node, f"failed to {words}", NodeEvent("ActionFailed", note, is_warning=True), at)
 
@@ -105,7 +109,10 @@ class Reports:
                 if send():
                     self.problem(subject, "")
             except RegrowError as error:
-                self.problem(subject, f"Regrow cannot report to {subject}: {error}")
+                # The answer of a webhook may repeat its secret path.
+                secret = self._slack_url.rstrip("/").rpartition("/")[2]
+                said = str(error).replace(secret, "***") if secret else error
+                self.problem(subject, f"Regrow cannot report to {subject}: {said}")
 
     def _once(self, node: Node, state: str, event: NodeEvent, at: datetime) -> None:
         if self._states.get(node.name) != state:

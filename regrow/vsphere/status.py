@@ -30,17 +30,15 @@ def answer_of(seen: Observation, vcenter: VCenter) -> dict[str, Any]:
 def text_of(answer: dict[str, Any]) -> RenderableType:
     nodes = answer["nodes"]
     troubled = [one for one in nodes if one["state"] != HEALTHY]
-    parts: list[RenderableType] = [
-        f"{len(nodes) - len(troubled)} of {len(nodes)} Nodes are healthy."
-    ]
+    summary = f"{len(nodes) - len(troubled)} of {len(nodes)} Nodes are healthy."
+    parts: list[RenderableType] = [answer["problem"] or summary]
     if troubled:
         rows = table("NODE", "VM", "HOST", "STATE", "WHY")
         for one in troubled:
             rows.add_row(*(one[key] or "-" for key in ("name", "vm", "host", "state", "reason")))
         parts += ["", rows]
-    notes = [answer["problem"], *(f"Warning: {one}" for one in answer["warnings"])]
-    if notes := [one for one in notes if one]:
-        parts += ["", *notes]
+    if answer["warnings"]:
+        parts += ["", *(f"Warning: {one}" for one in answer["warnings"])]
     return Group(*parts)
 
 

@@ -26,6 +26,8 @@ from regrow.vsphere.record import Outcome, Repair
 _API_VERSION = "vim.version.v7_0_2_0"
 _TIMEOUT_S = 15
 _TASK_WAIT_S = 5.0
+# QueryEvents returns no more.
+_MAX_EVENTS = 1000
 _LONGEST_BACKOFF = timedelta(minutes=1)
 # By default, vCenter Single Sign-On locks an account after five failed logins in three minutes.
 _RETRY_PASSWORD_AFTER = timedelta(minutes=5)
@@ -113,14 +115,16 @@ class VCenter:
     def events(self, vm: Vm) -> tuple[VmEvent, ...]:
         """Return the VM's events about its power, oldest first."""
 
-        def query(session: _Session) -> Iterable[Any]:
+        def query(session: _Session) -> list[Any]:
             spec = vim.event.EventFilterSpec
             about = spec.ByEntity(entity=vim.VirtualMachine(vm.id), recursion="self")
             wanted = spec(entity=about, eventTypeId=list(_EVENTS), disableFullMessage=True)
             return list(session.content.eventManager.QueryEvents(wanted))
 
-        events = []
-        for raw in self._call(f"read the events of {vm.name}", query):
+        events, answer = [], self._call(f"read the events of {vm.name}", query)
+        if len(answer) >= _MAX_EVENTS:
+            raise RetryableError(f"{vm.name} has too many events, so the newest may be missing.")
+        for raw in answer:
             if kind := _EVENTS.get(getattr(raw, "eventTypeId", raw._wsdlName)):
                 at = (raw.createdTime - self._ahead).astimezone(UTC)
                 events.append(VmEvent(raw.key, kind, at, excerpt(raw.userName or "")))
@@ -181,8 +185,7 @@ class VCenter:
         started = self._call(what, start)
         if isinstance(started, Outcome):
             return started
-        self._call(what, lambda session: _await_task(session, started))
-        return Outcome.ACCEPTED
+        return self._call(what, lambda session: _await_task(session, started))
 
     def log_out(self) -> None:
         if self._session:
@@ -285,8 +288,8 @@ def _retrieve(
     return found
 
 
-def _await_task(session: _Session, task: Any) -> None:
-    """Raise the fault of a task that fails soon. One that still runs counts as accepted."""
+def _await_task(session: _Session, task: Any) -> Outcome:
+    """Raise the fault of a task that fails soon. Of one that still runs, its event will tell."""
     deadline = time.monotonic() + _TASK_WAIT_S
     while time.monotonic() < deadline:
         paths = {vim.Task: ("info.state", "info.error")}
@@ -294,8 +297,9 @@ def _await_task(session: _Session, task: Any) -> None:
         if info.get("info.state") == "error":
             raise info["info.error"]
         if info.get("info.state") == "success":
-            return
+            return Outcome.ACCEPTED
         time.sleep(0.1)
+    return Outcome.UNKNOWN
 
 
 def _vm(id_: str, vm: _Properties, found: Mapping[str, _Properties]) -> Vm:

@@ -4,11 +4,13 @@ import itertools
 import json
 import signal
 import threading
+from datetime import timedelta
 from http.server import BaseHTTPRequestHandler, HTTPServer
 
 import pytest
 from pyVmomi import vim
 
+from functions.errors import RetryableError
 from lab.light.servers import free_ports
 from lab.light.vsphere import PASSWORD
 from lab.network.plan import LOOPBACK
@@ -63,11 +65,13 @@ def test_a_hung_kubelet_gets_one_reboot_one_reset_and_then_a_report(cluster, rou
     assert RECORD_ANNOTATION not in cluster.nodes()[WORKER]["metadata"]["annotations"]
 
 
-def test_without_vmware_tools_the_reset_follows_at_once(cluster, rounds, caplog):
+def test_without_vmware_tools_the_reset_follows_the_time_of_a_boot(cluster, rounds, caplog):
     cluster.simulator.set(notools=True)
     healer = started(rounds)
     rounds.hung = {WORKER}
-    rounds.play(240, healer)
+    rounds.play(420, healer)
+    assert cluster.boots() == {}
+    rounds.play(60, healer)
     assert cluster.boots() == {WORKER: [RESET]}
     assert "VMware Tools is not running" in caplog.text
 
@@ -185,6 +189,36 @@ def test_a_missing_privilege_is_named_and_uses_up_no_repair(cluster, rounds, cap
     assert cluster.boots() == {WORKER: [POWER_ON]}
 
 
+def test_unreadable_events_stop_restarts_but_no_taint(cluster, rounds):
+    def fail(call):
+        if call == "events":
+            raise RetryableError("vCenter failed to read the events.")
+
+    healer = started(rounds)
+    rounds.before_call = fail
+    cluster.simulator.crash(WORKER)
+    rounds.play(300, healer)
+    assert changes(cluster) == ({WORKER}, {})
+    assert cluster.events(WORKER) == ["TaintedOutOfService", "EventsUnreadable"]
+
+
+@pytest.mark.parametrize("slow", ["vms", "events", "missing_privileges", "node"])
+def test_a_slow_answer_neither_leads_to_a_repair_nor_uses_one_up(cluster, rounds, slow):
+    def delay(call):
+        rounds.now += timedelta(seconds=21 if call == slow else 0)
+
+    healer = started(rounds)
+    rounds.hung, rounds.after_call = {WORKER}, delay
+    for _ in range(40):
+        rounds.now -= timedelta(seconds=20)
+        rounds.play(30, healer)
+    assert changes(cluster) == NO_CHANGE
+    assert RECORD_ANNOTATION not in cluster.nodes()[WORKER]["metadata"]["annotations"]
+    rounds.after_call = lambda _: None
+    rounds.play(270, healer)
+    assert cluster.boots() == {WORKER: [REBOOT]}
+
+
 @pytest.mark.parametrize("moment", ["before_call", "after_call"])
 def test_a_kill_at_any_call_loses_no_repair_and_repeats_none(cluster, rounds, moment):
     """A VM crashes and then hangs. Story N kills Regrow at the Nth call of each round that acts."""
@@ -202,6 +236,7 @@ def kill_in_each_action(cluster, rounds, moment, number, boots):
     """Play one story, and return the kills. Calls that only read cannot be told from no call."""
     killed: dict[tuple[int, bool], str] = {}
     calls: list[str] = []
+    healer, stage = started(rounds), (0, False)
 
     def kill(call):
         if calls or call in ("fence", "remove_marks", "annotate"):
@@ -225,7 +260,6 @@ def kill_in_each_action(cluster, rounds, moment, number, boots):
                 healer = rounds.healer(Mode.REPAIR)
         pytest.fail(f"An action is lost after {killed}.")
 
-    healer, stage = started(rounds), (0, False)
     setattr(rounds, moment, kill)
     cluster.simulator.crash(WORKER)
     rounds.hung = {WORKER}

@@ -50,7 +50,8 @@ VM = Vm("vm-7", "worker", UUID, Power.ON, "esx1")
 NODE = replace(node(), name="worker", provider_id=f"vsphere://{UUID}", ready=False)
 SILENT = Kubelet(ago(300), silent_for=timedelta(seconds=300))
 HUNG = not_ready_for(Facts(NODE, SILENT, VM, ago(300), ()), 250)
-OFF = after(with_vm(HUNG, power=Power.OFF), EventKind.POWERED_OFF, 290)
+OFF = after(with_vm(HUNG, power=Power.OFF, was_shut_down=False), EventKind.POWERED_OFF, 290)
+SEEN_OFF = replace(OFF, events=None, saw_change=True)
 OUT_OF_SERVICE = (Taint(r.OUT_OF_SERVICE_TAINT, "NoExecute"),)
 TAINTED = annotated(with_node(OFF, taints=OUT_OF_SERVICE), r.FENCED_ANNOTATION, "x")
 BACK = replace(TAINTED, vm=VM, kubelet=Kubelet(NOW, alive_for=timedelta(0)))
@@ -58,8 +59,11 @@ PAUSE = f"{NOW + timedelta(hours=1):%FT%TZ} disk check"
 
 # fmt: off
 CASES = {
-    "off for a minute": (replace(OFF, unchanged_since=ago(60), events=()), Change.TAINT),
-    "off for 59 s": (replace(OFF, unchanged_since=ago(59), events=()), None),
+    "off for a minute": (replace(SEEN_OFF, unchanged_since=ago(60)), Change.TAINT),
+    "off for 59 s": (replace(SEEN_OFF, unchanged_since=ago(59)), None),
+    "off since nobody knows when": (replace(OFF, events=()), None),
+    "a control plane of RKE":
+        (with_node(OFF, labels={"node-role.kubernetes.io/controlplane": "true"}), None),
     "off for a minute by its event": (replace(OFF, unchanged_since=NOW), Change.TAINT),
     "the event is older than the silence":
         (replace(OFF, unchanged_since=NOW, kubelet=Kubelet(ago(30), timedelta(seconds=30))), None),
@@ -79,9 +83,9 @@ CASES = {
     "turned off": (after(TAINTED, EventKind.POWERED_OFF, 280, "alice"), None),
     "shut down by vCenter": (after(TAINTED, EventKind.SHUTDOWN_REQUESTED, 280), None),
     "shut down in the guest": (with_vm(TAINTED, was_shut_down=True), None),
-    "off without a trace": (replace(TAINTED, events=()), None),
-    "crashed without an event":
-        (with_vm(replace(TAINTED, events=()), was_shut_down=False), Repair.POWER_ON),
+    "its event is late": (replace(TAINTED, events=()), None),
+    "the kind of its shutdown is unknown": (with_vm(TAINTED, was_shut_down=None), None),
+    "crashed and deleted": (with_node(TAINTED, deleted_at=NOW), None),
     "its events are not read": (replace(TAINTED, events=None), None),
     "crashed again": (tried(TAINTED, Repair.POWER_ON, 400, outcome=Outcome.ACCEPTED), None),
     "back, but not Ready yet": (BACK, Change.UNTAINT),
@@ -91,6 +95,11 @@ CASES = {
     "hung": (HUNG, Repair.REBOOT_GUEST),
     "hung but Ready": (with_node(HUNG, ready=True), None),
     "on for less than the wait": (replace(HUNG, unchanged_since=ago(179)), None),
+    "seen starting, without an event": (replace(HUNG, saw_change=True), None),
+    "no Tools": (tried(HUNG, Repair.REBOOT_GUEST, 239, outcome=Outcome.NO_TOOLS), None),
+    "rebooted": (tried(HUNG, Repair.REBOOT_GUEST, 420, outcome=Outcome.ACCEPTED), Repair.RESET),
+    "rebooted yesterday":
+        (tried(HUNG, Repair.REBOOT_GUEST, 86_400, outcome=Outcome.ACCEPTED), Repair.REBOOT_GUEST),
     "restarted by HA 419 s ago": (after(HUNG, EventKind.POWERED_ON, 419), None),
     "restarted by HA 420 s ago": (after(HUNG, EventKind.POWERED_ON, 420), Repair.REBOOT_GUEST),
     "cordoned": (with_node(HUNG, unschedulable=True), None),
@@ -115,6 +124,13 @@ def test_only_proof_leads_to_an_action_and_each_decision_has_a_reason(facts, act
     assert decision.reason.endswith(".")
 
 
+def test_a_lasting_contradiction_or_a_node_that_stays_not_ready_is_reported():
+    answering = replace(HUNG, kubelet=BACK.kubelet)
+    assert decide(with_vm(answering, power=Power.OFF), NOW).state == "VmAmbiguous"
+    assert decide(answering, NOW).state == "NodeNotReady"
+    assert decide(not_ready_for(answering, 20), NOW).state == "Waiting"
+
+
 def cluster_of(*failed, size=20):
     """Return the failed Nodes, and healthy ones up to the size. Each four share a host."""
     healthy = replace(HUNG, kubelet=BACK.kubelet)
@@ -129,6 +145,7 @@ def cluster_of(*failed, size=20):
         (cluster_of(HUNG, HUNG, HUNG), None),
         (cluster_of(HUNG, *[TAINTED] * 3), Repair.REBOOT_GUEST),
         (cluster_of(HUNG, *[TAINTED] * 4), None),
+        (cluster_of(*[replace(TAINTED, vm=VM)] * 5), None),
         (cluster_of(*[OFF] * 11), Change.TAINT),
         (cluster_of(*[OFF] * 12), None),
     ],
