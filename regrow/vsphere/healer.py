@@ -141,9 +141,10 @@ class Healer:
                 self._kubernetes.annotate(current, RECORD_ANNOTATION, earlier)
             raise ConflictError(node.name)
         outcome = self._vcenter.repair(vm, repair)
-        no_tools = "Regrow cannot reboot the guest, because VMware Tools is not running."
-        result = no_tools if outcome is Outcome.NO_TOOLS else ""
-        self._reports.action(node, decision, self._clock(), result)
+        if outcome is Outcome.NO_TOOLS:
+            self._reports.failure(node, decision, "VMware Tools is not running.", self._clock())
+        else:
+            self._reports.action(node, decision, self._clock())
         done = record_text({**record, repair: replace(record[repair], outcome=outcome)})
         try:
             if current := self._with_record(node, record):

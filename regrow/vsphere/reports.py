@@ -72,16 +72,18 @@ class Reports:
             event = NodeEvent(decision.state, next_step(decision), is_warning=True)
             self._once(node, f"{decision.state} {decision.action}", event, at)
 
-    def action(self, node: Node, decision: Decision, at: datetime, result: str = "") -> None:
+    def action(self, node: Node, decision: Decision, at: datetime) -> None:
         """Report the action that Regrow has taken."""
         if decision.action is None or decision.action is Change.FORGET:
             return
         reason, _, done = _ACTIONS[decision.action]
-        note = f"{decision.reason} {result or f'Regrow {done}.'}"
+        note = f"{decision.reason} Regrow {done}."
         self._states[node.name] = reason
         self._tell(node, NodeEvent(reason, note, is_warning=decision.state != "Back"), at)
 
-    def failure(self, node: Node, decision: Decision, error: RegrowError, at: datetime) -> None:
+    def failure(
+        self, node: Node, decision: Decision, error: RegrowError | str, at: datetime
+    ) -> None:
         words = _ACTIONS[decision.action][1] if decision.action else "act"
         note = f"{decision.reason} Regrow could not {words}. {error}"
         self._once(node, f"failed to {words}", NodeEvent("ActionFailed", note, is_warning=True), at)

@@ -69,7 +69,7 @@ def test_without_vmware_tools_the_reset_follows_the_time_of_a_boot(cluster, roun
     cluster.simulator.set(notools=True)
     healer = started(rounds)
     rounds.hung = {WORKER}
-    rounds.play(420, healer)
+    rounds.play(390, healer)
     assert cluster.boots() == {}
     rounds.play(60, healer)
     assert cluster.boots() == {WORKER: [RESET]}
