@@ -16,6 +16,7 @@ from lab.building.modules import (
     SOURCES,
     STORAGE,
     TERMINATION_HANDLER,
+    VCENTER,
     WORKLOADS,
     kubernetes_target,
     target_key,
@@ -72,6 +73,7 @@ def test_every_module_is_built_and_pinned_by_checksums():
         CLOUD_CONTROLLER,
         SERVICES,
         TERMINATION_HANDLER,
+        VCENTER,
         WORKLOADS,
         kubernetes_target(COMPILED),
     )
