@@ -16,7 +16,7 @@ from pathlib import Path
 from tempfile import TemporaryDirectory
 
 from lab.releases import RELEASES
-from regrow.basics.version import RELEASE, is_older
+from regrow.basics.version import RELEASE, is_older, release_subject
 from tests.parts import EVERY_PART, command_for, without_a_pass
 from tests.passes import PASSED, Code, pass_for_release
 from tests.suites import CHECKOUT, Part
@@ -58,17 +58,18 @@ def release(version: str, copy: Path) -> None:
     _replace(copy / "CHANGELOG.md", UNRELEASED, f"\n## {version}\n")
     # The file is in git only if it has carried passes between machines.
     _git(copy, "rm", "--quiet", "--ignore-unmatch", str(PASSED.relative_to(CHECKOUT)))
-    _git(copy, "commit", "--all", "--message", f"Release {version}")
+    _git(copy, "commit", "--all", "--message", release_subject(version))
     commit = _git(copy, "rev-parse", "HEAD")
     short = commit[:8]
-    _python(copy, "building the wheel", "uv", "build", "--quiet", "--wheel", "-o", "build/release")
+    # This builds the wheel from the sdist, as the workflow `release` does.
+    _python(copy, "building the wheel", "uv", "build", "--quiet", "-o", "build/release")
     _replace(copy / "lab/releases.py", f'"{RELEASES[-1]}"', f'"{RELEASES[-1]}", "{short}"')
     _python(copy, "listing the release", "ruff", "format", "--quiet", "lab/releases.py")
     _python(copy, "recording what users rely on", "tests.released.record", short)
     _python(copy, "comparing the code with its record", "pytest", "--quiet", "tests/released")
     _git(copy, "add", "lab/releases.py", "tests/released")
     _git(copy, "commit", "--message", f"Record {version} as released")
-    (built,) = (copy / "build/release").glob("*.whl")
+    (built,) = (copy / "build/release").glob(f"regrow-{version}-*.whl")
     wheel = CHECKOUT / built.relative_to(copy)
     wheel.parent.mkdir(parents=True, exist_ok=True)
     wheel.write_bytes(built.read_bytes())

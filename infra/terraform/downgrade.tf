@@ -1,5 +1,6 @@
 # The provider reads the stack's template with each plan, so this check needs no further right.
 # The order of versions is that of `is_older` in Regrow: by release, and then by the commit's time.
+# A plain version is the release itself, which comes first.
 locals {
   versions = {
     written   = local.written.version
@@ -9,7 +10,10 @@ locals {
     for name, version in local.versions :
     name => try(join(".", formatlist("%09d", split(".", regex("^\\d+(?:\\.\\d+)*", version)))), "")
   }
-  times = { for name, version in local.versions : name => try(regex("\\+(\\d{14})", version)[0], null) }
+  times = {
+    for name, version in local.versions :
+    name => can(regex("^[\\d.]+$", version)) ? "0" : try(regex("\\+(\\d{14})", version)[0], null)
+  }
   is_downgrade = (
     local.releases.written == local.releases.installed
     ? try(local.times.written < local.times.installed, false)

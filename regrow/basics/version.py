@@ -1,4 +1,8 @@
-"""Versions such as `0.1.0+20261226124700.g775bba15`: a release, a commit's time in UTC, its id.
+"""Regrow's versions, and their order.
+
+The commit of a release has a plain version, such as `1.2.0`, because PyPI accepts no other. Each
+later commit adds its time in UTC and its id: `1.2.0+20261226124700.g775bba15`. Releases up to 0.3.0
+have that form too.
 
 The build of a wheel runs this file, so it imports no other package.
 """
@@ -18,6 +22,7 @@ VERSION_VARIABLE = "REGROW_VERSION"
 """The functions' variable with the version that was deployed."""
 DOWNGRADE_VARIABLE = "REGROW_ALLOW_DOWNGRADE"
 """With `yes`, each way to deploy may replace a newer version."""
+_UNKNOWN_COMMIT = f"{RELEASE}+unknown"
 _VERSION = re.compile(r"(?P<release>\d{1,9}(?:\.\d{1,9})*)(?:\+(?P<time>\d{14})\b)?")
 
 
@@ -39,17 +44,23 @@ def version_of(source: Path) -> str:
 
         return metadata.version("regrow")
     if not (source / ".git").exists():
-        return RELEASE
+        return _UNKNOWN_COMMIT
     try:
-        seconds, commit = _git(
-            source, "log", "-1", "--no-show-signature", "--format=%ct %H"
-        ).split()
+        last = _git(source, "log", "-1", "--no-show-signature", "--format=%ct %H %s")
         # A deployment itself writes into .chalice.
         changed = _git(source, "status", "--porcelain", "-uno", "--", ".", ":!.chalice")
     except (OSError, subprocess.CalledProcessError):
+        return _UNKNOWN_COMMIT
+    seconds, commit, subject = last.rstrip("\n").split(" ", 2)
+    if subject == release_subject(RELEASE) and not changed:
         return RELEASE
     time = datetime.fromtimestamp(int(seconds), UTC)
     return f"{RELEASE}+{time:%Y%m%d%H%M%S}.g{commit[:8]}{'.modified' if changed else ''}"
+
+
+def release_subject(version: str) -> str:
+    """Return the subject of a release's commit. A checkout may lack the tag, but never this."""
+    return f"Release {version}"
 
 
 def is_older(version: str, than: str) -> bool:
@@ -60,7 +71,9 @@ def is_older(version: str, than: str) -> bool:
     releases = [tuple(map(int, found["release"].split("."))) for found in (one, other)]
     if releases[0] != releases[1]:
         return releases[0] < releases[1]
-    return bool(one["time"] and other["time"] and one["time"] < other["time"])
+    # A plain version comes before each commit that follows its release.
+    time = "0" if version == one["release"] else one["time"]
+    return bool(time and other["time"] and time < other["time"])
 
 
 def other_version(installed: str) -> str:

@@ -206,11 +206,11 @@ def test_a_plan_refuses_older_files_unless_a_downgrade_is_allowed(aws, tofu):
     written_by(installed)
     tofu.configure(SOURCE, bucket="code", groups={})
     tofu.apply()
-    for version in ("0.9.0", "0.9.0+20310101000000.gabc", "0.10.0"):
+    for version in ("0.9.0+unknown", "0.9.0+20310101000000.gabc", "0.10.0"):
         written_by(version)
         assert not is_older(version, than=installed)
         tofu.run("plan")
-    for version in ("0.9.0+20290101000000.gabc", "0.8.10"):
+    for version in ("0.9.0+20290101000000.gabc", "0.9.0", "0.8.10"):
         written_by(version)
         assert is_older(version, than=installed)
         with pytest.raises(WorldError, match=re.escape(f"prod has Regrow {installed},")):
