@@ -64,6 +64,6 @@ jobs:
     steps:
       - uses: actions/download-artifact@v4
         with: {pattern: part-*, path: parts}
-      - run: find parts -name passed.json -print0 | xargs -0 jq --slurp add > passed.json
+      - run: find parts -type f -print0 | xargs -0 jq --slurp add > passed.json
       - uses: actions/upload-artifact@v4
         with: {name: passed, path: passed.json}

@@ -29,3 +29,27 @@ jobs:
       - run: |
           sudo git config --system --add safe.directory '*'
           sudo env "PATH=$PATH" "LD_LIBRARY_PATH=$LD_LIBRARY_PATH" .ci/run
+
+  # The demo is the first thing that a new user runs, mostly on a laptop.
+  demo:
+    strategy:
+      fail-fast: false
+      matrix:
+        host: [macos-15, ubuntu-24.04-arm]
+    runs-on: ${{ matrix.host }}
+    timeout-minutes: 20
+    steps:
+      - uses: actions/checkout@v4
+        with: {persist-credentials: false}
+      - uses: actions/setup-python@v5
+        with:
+          python-version: "3.11"
+      - run: pip install '.[local]'
+      - run: regrow demo
+        working-directory: ${{ runner.temp }}
+      - if: ${{ failure() }}
+        uses: actions/upload-artifact@v4
+        with:
+          name: demo-logs-${{ matrix.host }}
+          path: ~/.cache/regrow/light/worlds/demo/log
+          include-hidden-files: true
