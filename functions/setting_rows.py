@@ -113,7 +113,7 @@ DRAIN_UNMANAGED = _row("REGROW_DRAIN_UNMANAGED", one_of("evict", "keep"), "evict
 DRAIN_LOCAL_DATA = _row("REGROW_DRAIN_LOCAL_DATA", one_of("evict", "keep"), "evict",
     "pods with an emptyDir: evict or keep")
 DRAIN_EVICTION = _row("REGROW_DRAIN_EVICTION", one_of("evict", "delete"), "evict",
-    "evict respects disruption budgets; delete ignores them")
+    "evict respects PodDisruptionBudgets; delete ignores them")
 DRAIN_GRACE = _row("REGROW_DRAIN_GRACE_S", number(1, _MAX_HOOK_S), "",
     "the grace period of every pod, instead of its own")
 DRAIN_SELECTOR = _row("REGROW_DRAIN_SELECTOR", kinds.LABELS, "",

@@ -45,7 +45,7 @@ def _read_account(account: Account) -> list[tuple[object, ClusterLine]]:
         return [(account, replace(unread, summary=error.message))]
     # The program of a credential_process may be missing, or print no JSON.
     except (OSError, ValueError) as error:
-        return [(account, replace(unread, summary=f"The login has failed: {error}"))]
+        return [(account, replace(unread, summary=f"Authentication failed: {error}"))]
 
     def read(installation: Installation) -> tuple[object, ClusterLine]:
         line = replace(unread, cluster=installation.cluster, regrow=installation.version or None)

@@ -81,7 +81,7 @@ SECTIONS = {
 """The commands in the order of use, under the headings of the help."""
 
 _EPILOG = """\b
-`regrow help COMMAND` explains a command. `kubectl regrow` is the same program.
+`regrow help COMMAND` explains a command. `kubectl regrow` is the same command.
 For completion in bash: eval "$(_REGROW_COMPLETE=bash_source regrow)"
 In zsh, write zsh_source there.
 """

@@ -148,4 +148,4 @@ def _log_in_again(error: Exception, profile: str | None, *command: str) -> UserM
     context = click.get_current_context(silent=True)
     profile = profile or (context.params.get("profile") if context else None)
     login = command_line(*command, *(("--profile", profile) if profile else ()))
-    return UserMustActError(f"Your AWS login has expired or is missing. Run `{login}`. ({error})")
+    return UserMustActError(f"Your AWS session has expired or is missing. Run `{login}`. ({error})")

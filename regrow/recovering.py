@@ -61,7 +61,7 @@ class Found:
                 return f"{machine} works on {report.works_on.value}. Try again in some minutes"
             if report.authority and report.authority.not_after <= self.at:
                 return (
-                    f"the authority {printable(report.authority.file)} has expired, so new "
+                    f"the CA {printable(report.authority.file)} has expired, so new "
                     "certificates would not help. See: regrow runbook certificates"
                 )
         return None

@@ -43,7 +43,7 @@ def why_unusable(snapshot: Mapping[str, Any], cluster: str, account: Account) ->
                 raise
             return "the bucket lacks it or its description"
         missing = account.client("ssm").get_parameters(Names=names)["InvalidParameters"]
-    return f"the saved authority {missing[0]} is gone" if missing else None
+    return f"the saved CA {missing[0]} is gone" if missing else None
 
 
 def _has_checksum(content: Any) -> bool:

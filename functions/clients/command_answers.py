@@ -301,7 +301,7 @@ def _text(answer: Answer, name: str, *, least: int = 0, most: int = _LONGEST_TEX
     """Return the field `name`, which must be a text of `least` to `most` characters."""
     value = answer.get(name)
     if not isinstance(value, str) or not least <= len(value) <= most:
-        raise ValueError(f"its {name} is not a text of {least} to {most} characters")
+        raise ValueError(f"its {name} is not a string of {least} to {most} characters")
     return value
 
 
@@ -309,7 +309,7 @@ def _reason(answer: Answer, name: str) -> str:
     """Return an optional text. A long one loses its middle, because the cause is at its end."""
     value = answer.get(name) or ""
     if not isinstance(value, str):
-        raise ValueError(f"its {name} is not a text")
+        raise ValueError(f"its {name} is not a string")
     if len(value) <= LONGEST_REASON:
         return value
     beginning = f"{value[:_KEPT_BEGINNING]} ... "

@@ -239,7 +239,7 @@ class SsmCommandsClient:
         try:
             invocation = self._ended(instance, "inspect")
         except ConfigurationError as error:
-            advice = "`regrow create FILE` or `regrow protect` adds the document and the right"
+            advice = "`regrow create FILE` or `regrow protect` adds the document and the permission"
             raise ConfigurationError(f"{error}; {advice}") from error
         output = invocation.get("StandardOutputContent", "")
         if (_reported_error(output) or "").startswith(_UNKNOWN_ACTION):

@@ -268,7 +268,8 @@ def conflicting_data(instance: InstanceId, group: str, reason: str) -> AlertMess
     text = (
         f"The facts about {instance} conflict: {sentence(reason)}Regrow does not touch this "
         "instance until the conflict is resolved. It only extends its lifecycle hooks. Correct the "
-        "wrong tag, label or providerID. If you know that the instance has ended, delete its Node."
+        "wrong tag, label or providerID. If you know that the instance is terminated, "
+        "delete its Node."
     )
     about = AlertAttributes(AlertKind.WARNING, instance, group)
     subject = f"{instance}: conflicting data, automatic repair is off"
@@ -299,7 +300,8 @@ def stuck(group: str, state: str, machines: Sequence[str], reason: str) -> Alert
 def drain_started(instance: InstanceId, group: str, reason: str, within: timedelta) -> AlertMessage:
     """Return the alert that a drain has begun. Regrow sends it only once in the time `within`."""
     text = (
-        f"Regrow drains {instance}: {reason}. It evicts the pods within their disruption budgets. "
+        f"Regrow drains {instance}: {reason}. It evicts the pods within their "
+        "PodDisruptionBudgets. "
         f"{_NOTHING_TO_DO}"
     )
     about = AlertAttributes(AlertKind.STARTED, instance, group)
@@ -375,7 +377,7 @@ _DRAIN_REMEDIES = {
         " To give future drains more time, raise Regrow's setting REGROW_DRAIN_DEADLINE_S."
     ),
     DrainRemedy.DELETION: (
-        " To give such pods their grace period against their budgets, set Regrow's setting "
+        " To give such pods their grace period despite their PDBs, set Regrow's setting "
         "REGROW_DRAIN_OVERDUE to delete-in-time."
     ),
     None: "",
@@ -401,7 +403,7 @@ def drain_timed_out(
         f"start elsewhere.{_DRAIN_REMEDIES[would_help]}"
     )
     about = AlertAttributes(AlertKind.FAILED, instance)
-    subject = f"{instance} ends with pods on it"
+    subject = f"{instance} is terminated with pods on it"
     key = f"drain-timed-out#{instance}"
     return AlertMessage(key, subject, text, DAY, about)
 
@@ -988,7 +990,7 @@ def node_leases_unreadable(cluster: str, error: str) -> AlertMessage:
     text = (
         f"Regrow cannot read the Leases of the Nodes: {sentence(error)}Until this works again, it "
         "finds no Node whose kubelet is silent, and repairs none.\n"
-        "Check Regrow's credentials and rights in Kubernetes: regrow runbook credentials"
+        "Check Regrow's credentials and permissions in Kubernetes: regrow runbook credentials"
     )
     subject = f"Cannot read Node leases of {cluster}"
     return AlertMessage("node-leases-unreadable", subject, text, HOUR)
@@ -999,7 +1001,8 @@ def leases_unchecked(cluster: str, error: str) -> AlertMessage:
     text = (
         f"Regrow cannot check the Leases every 10 seconds: {sentence(error)}Until this works "
         "again, it moves no pods off a silent host. Everything else goes on.\n"
-        "Give the function's role this right. To restore its rights: regrow runbook upgrade"
+        "Give the function's role this permission. To restore its permissions: "
+        "regrow runbook upgrade"
     )
     subject = f"Cannot watch for silent hosts of {cluster}"
     return AlertMessage("leases-unchecked", subject, text, DAY, recurrence=Recurrence(THE_CLUSTER))

@@ -106,7 +106,7 @@ class Voters:
             return None
         voters = len(self.etcd.voters)
         if voters == 1:
-            reason = f"{machine} is etcd's only voter, and its data would end with it"
+            reason = f"{machine} is etcd's only voter, and its data would be lost with it"
             return Needed(reason, self._launch_first(machine))
         healthy = {one for one in self.staying if self.by_machine[one].healthy}
         left, needed = len(healthy - {machine}), quorum_size(voters)

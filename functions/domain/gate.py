@@ -392,8 +392,8 @@ class _Subject:
     def budgets(self) -> _Answer:
         node, budgets = self.asked.node, self.workloads.budgets
         if names := [name for name, nodes in budgets.items() if node and node.name in nodes]:
-            reason = f"the disruption budget {listed(names)} allows no eviction"
-            return reason, "that budget allows one"
+            reason = f"the PodDisruptionBudget {listed(names)} allows no eviction"
+            return reason, "that PDB allows one"
         return None
 
     @property
@@ -433,7 +433,7 @@ def _to_go_on(asked: Disruption) -> str:
         resize = ("update-auto-scaling-group", "--auto-scaling-group-name", group.name)
         limit = ("--max-size", size) if group.max_size <= group.desired else ()
         command = command_line("aws", "autoscaling", *resize, *limit, "--desired-capacity", size)
-        return f"Its launch hook cannot hold it for ever. To keep the worker, run: {command}"
+        return f"Its launch hook cannot hold it forever. To keep the worker, run: {command}"
     if asked.purpose not in (Purpose.RENEWAL, Purpose.RETURN_FROM_STANDBY):
         return f"To give the data up, run: {command_line('regrow', 'replace', asked.machine)}"
     command = set_group_tags(group.name, {LOCAL_VOLUMES_TAG: DISPOSABLE})

@@ -71,8 +71,8 @@ class Workers:
             if known is not None and (further := _blocking_taints(node) - known):
                 return Needed(
                     f"{successor} has the taint {min(further)}, which {machine} lacks",
-                    "Check the program that should remove it. If the taint is meant to stay, give "
-                    "it to the old Nodes too.",
+                    "Check the controller that should remove it. If the taint is meant to stay, "
+                    "give it to the old Nodes too.",
                 )
         return None
 

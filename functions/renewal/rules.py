@@ -206,7 +206,7 @@ def overdue_drain(renewal: Renewal, facts: RenewalFacts) -> Renewal | None:
             details = (
                 f"A terminating machine cannot return to service. Regrow keeps {machine} until "
                 f"{until:%F %T} UTC, because its lifecycle hook allows no more. Pods that are "
-                f"still there then end with it.\nTo see them, run: regrow explain {machine}"
+                f"still there then are killed.\nTo see them, run: regrow explain {machine}"
             )
             return renewal.failed(reason, facts.now, details)
     return None
@@ -288,7 +288,7 @@ def in_transition(groups: Iterable[Group]) -> str | None:
 def exhausted_budgets(machines: Iterable[InstanceId], facts: RenewalFacts) -> str | None:
     nodes = {node.name for machine in machines if (node := facts.cluster.nodes.get(machine))}
     names = [name for name, covered in facts.budgets.items() if not covered.isdisjoint(nodes)]
-    return f"the disruption budget {listed(names)} allows no eviction" if names else None
+    return f"the PodDisruptionBudget {listed(names)} allows no eviction" if names else None
 
 
 def blocking_budgets(renewal: Renewal, facts: RenewalFacts) -> str | None:

@@ -143,7 +143,7 @@ def _by_force(facts: Facts) -> str:
     )
     command = "stop-instances" if is_being_stopped else "terminate-instances"
     return (
-        "their pods and volumes cannot move until EC2 has ended the instances.\n"
+        "their pods and volumes cannot move until the instances are terminated or stopped.\n"
         f"To force the end of {facts.instance_id}, run: "
         f"aws ec2 {command} --force --instance-ids {facts.instance_id}"
     )

@@ -4,7 +4,7 @@ locals {
 }
 
 output "manifests" {
-  description = "The files with Regrow's rights in the cluster. Apply them before this module."
+  description = "The files with Regrow's permissions in the cluster. Apply them before this module."
   value       = [for name in slice(["observe", "heal"], 0, length(local.healed) > 0 ? 2 : 1) : "${dirname(path.module)}/${name}.yaml"]
 }
 

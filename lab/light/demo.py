@@ -28,7 +28,7 @@ from regrow.texts.page import document, sections
 
 REAL = (
     f"etcd, and the API server, controller manager and scheduler of Kubernetes {servers.MINOR}. "
-    "Regrow's commands, and its deployed Lambda functions with their own rights."
+    "Regrow's commands, and its deployed Lambda functions with their own permissions."
 )
 PLAYED = (
     "AWS {speed}, Lambda's runtime, and the machines with their kubelets. "
@@ -46,7 +46,7 @@ def demo(place: WorldPaths, *, delays: str, keep: bool, observe: bool, regrow: s
     progress = Progress()
     played = PLAYED.format(speed=_SPEEDS[delays])
     print("Regrow heals a small cluster on this computer, without root and without AWS.\n")
-    for label, text in (("  Real:    ", REAL), ("  Played:  ", played)):
+    for label, text in (("  Real:       ", REAL), ("  Simulated:  ", played)):
         print(textwrap.fill(text, 96, initial_indent=label, subsequent_indent=" " * len(label)))
     _heading("1. A cluster starts")
     programs = fetch_programs(progress)
@@ -85,7 +85,7 @@ def _play(
             "apply", "-f", str(CHECKOUT / "lab" / "drills" / "helpers" / "workload.yaml")
         )
     _say(f"An Auto Scaling group has {_MACHINES} workers, which run {REPLICAS} pods.")
-    _say(f"A PodDisruptionBudget demands that a drain leaves {AT_LEAST_READY} of them Ready.")
+    _say(f"A PodDisruptionBudget keeps {AT_LEAST_READY} of them Ready during a drain.")
 
     _heading("2. Regrow is installed, as in a real account")
     commands = {"install --yes": "deploys the functions, which only observe at first"}
@@ -157,7 +157,7 @@ def _write(records: list[dict[str, Any]], played: str, *, delays: str, healed: b
     at = datetime.now(UTC).isoformat(timespec="seconds")
     whole = {"drill": "demo", "at": at, "delays": delays, "healed": healed, "scenes": records}
     (RECORDS / "demo.json").write_text(json.dumps(whole, indent=2) + "\n")
-    parts = [f"<p><b>Real:</b> {escape(REAL)}</p>", f"<p><b>Played:</b> {escape(played)}</p>"]
+    parts = [f"<p><b>Real:</b> {escape(REAL)}</p>", f"<p><b>Simulated:</b> {escape(played)}</p>"]
     for record in records:
         title = escape(f"{_TITLES[record['drill']]}: {record['machine']}")
         parts += [f"<h1>{title}</h1>", *sections(drill_page(with_local_commands(record)))]

@@ -89,7 +89,7 @@ class Stage:
         record = self._follow("scale-in", scene, before, findings, _DRAIN)
         if least := watcher.least_ready:
             self.say(
-                f"Never fewer than {least} pods were Ready. The budget demands {AT_LEAST_READY}."
+                f"Never fewer than {least} pods were Ready. The PDB requires {AT_LEAST_READY}."
             )
         return record
 

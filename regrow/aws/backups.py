@@ -26,9 +26,9 @@ def is_protected(snapshots_stack: dict[str, Any] | None) -> bool:
 def what_protection_adds(cluster: str) -> tuple[str, ...]:
     """Return the lines for the plan of `regrow create`."""
     return (
-        f"new KMS key {key_alias(cluster)} for the saved authorities, about $1 a month",
+        f"new KMS key {key_alias(cluster)} for the saved CAs, about $1 a month",
         "only the machine or person in a snapshot's tags can read it: see `regrow runbook etcd`",
-        "the key, the saved authorities and the snapshots stay when the cluster is destroyed",
+        "the key, the saved CAs and the snapshots stay when the cluster is destroyed",
     )
 
 
@@ -49,7 +49,7 @@ def what_stays(cluster: str, formation: Any) -> list[str]:
         lines += [
             f"the KMS key {key_alias(cluster)}, for about $1 a month. AWS deletes it 30 days "
             "after that stack",
-            f"the saved authorities, which only that key decrypts. To remove them, delete the "
+            f"the saved CAs, which only that key decrypts. To remove them, delete the "
             f"parameters below {authorities_path(cluster)}",
         ]
     return lines

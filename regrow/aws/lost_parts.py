@@ -241,12 +241,12 @@ def _key_notes(stack: StackValues, logical: str, session: Any) -> Iterator[Chang
     state = described["KeyMetadata"]["KeyState"] if described else ""
     if described is False:
         note = (
-            "it is deleted, so nobody can decrypt the saved authorities. For a new key, set "
+            "it is deleted, so nobody can decrypt the saved CAs. For a new key, set "
             f"ProtectBackups of the stack {stack.name} to no, and run this command again"
         )
     elif state in ENABLING:
         commands = enabling_commands(key, state, stack.region)
-        note = f"it is {state}, so no restore can decrypt the saved authorities. Run: {commands}"
+        note = f"it is {state}, so no restore can decrypt the saved CAs. Run: {commands}"
     else:
         return
     yield Change(Action.CHECK, f"KMS key {key}", lambda say: say(f"Warning: {note}"), [note])

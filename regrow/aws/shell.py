@@ -147,7 +147,7 @@ class Shell:
         if exit_code != "0":
             self.run(f"rm -rf {folder}")
             last_lines = "".join(f"\n  {printable(line)}" for line in output.splitlines()[-8:])
-            failure = f"{name} ended with exit code {printable(exit_code)} on {self.instance_id}"
+            failure = f"{name} exited with status {printable(exit_code)} on {self.instance_id}"
             raise ScriptError(f"{failure}:{last_lines}", output)
         return output
 

@@ -138,7 +138,7 @@ def ensure_stack(
     if "iam:CreateRole" in reason:
         reason += (
             ". If the account demands a permissions boundary or a path for roles, give "
-            "--permissions-boundary and --role-path, or [account] in the cluster's file"
+            "--permissions-boundary and --role-path, or [account] in the cluster file"
         )
     if "Maximum policy size" in reason and template is None:
         reason += ". The policies of this older stack are too large, so upgrade Regrow there first"

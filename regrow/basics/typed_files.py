@@ -92,7 +92,7 @@ def _cause(error: ValueError, text: str) -> str:
         if not character.isascii():
             cause += f"; the character there is {unicodedata.name(character, ascii(character))}"
         elif problem.startswith(("Expected newline", "Invalid value")) and _BARE_VALUE.match(typed):
-            cause += '; a text or a version needs quotation marks, as in "1.36.3"'
+            cause += '; a string or a version needs quotation marks, as in "1.36.3"'
     return cause
 
 

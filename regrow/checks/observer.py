@@ -104,7 +104,7 @@ def judge_budget(least_ready: int | None) -> Finding:
     """
     had_enough = least_ready is not None and least_ready >= AT_LEAST_READY
     return Finding(
-        "their disruption budget was kept at every moment",
+        "their PDB was respected at every moment",
         had_enough,
         f"never fewer than {least_ready} of at least {AT_LEAST_READY} Ready",
     )

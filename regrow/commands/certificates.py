@@ -30,7 +30,7 @@ def certificates(
     --recover issues new ones through Systems Manager, and restarts the static pods. It needs no
     kubeconfig and no quorum, also works during a pause, and leaves etcd's data as it is.
 
-    Exit code: 0 done, 1 expired or not recovered, 3 not read.
+    Exit status: 0 done, 1 expired or not recovered, 3 not read.
     """
     from regrow.texts import certificates_text
     from regrow.texts.output import show

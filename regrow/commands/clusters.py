@@ -172,7 +172,7 @@ def check(account: Account, file: Path, output: str) -> None:
 def diff(account: Account, file: Path, output: str) -> None:
     """Show what `create` would change, and change nothing.
 
-    Exit code: 0 nothing, 1 something.
+    Exit status: 0 nothing, 1 something.
     """
     from regrow.cluster.create.previewing import as_warnings
 
@@ -274,7 +274,7 @@ class _WithAbbreviations(click.Command):
 @click.command(cls=_WithAbbreviations)
 @click.argument("name", required=False)
 @click.option("-c", "--cluster", help="The cluster's name, in place of NAME.")
-@click.option("--subnet-ids", help="Where the functions run, with a way to the Kubernetes API.")
+@click.option("--subnet-ids", help="Where the functions run, with access to the Kubernetes API.")
 @click.option("--security-group-ids", help="Belongs to --subnet-ids. Commas separate ids.")
 @click.option("--alarm-email", help="The email address that gets alerts.")
 @click.option(

@@ -60,7 +60,7 @@ def connect(
     """Let kubectl use a cluster that Regrow has made, as its administrator.
 
     This adds a context to your kubeconfig, and makes it the current one. From then on, kubectl
-    itself renews the certificate and reopens the tunnel. Your AWS login needs the IAM policy
+    itself renews the certificate and reopens the tunnel. Your AWS identity needs the IAM policy
     regrow-CLUSTER-connect. CLUSTER is not needed if the account has only one.
     """
     from regrow.connecting.connection import Connection

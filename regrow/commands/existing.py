@@ -152,7 +152,7 @@ def protect(
 def heal(target: Target, group: str, confirmation: Confirmation, **parts: bool) -> None:
     """Let Regrow act on one group. It shows what it would have done there until now.
 
-    Each option changes only its own part. Without an option, the command switches repair off.
+    Each option changes only its own part. Without an option, the command disables repair.
 
     A group of control planes, or the word `control-planes`, stands for all control planes. They
     need `regrow protect` first.
@@ -181,14 +181,18 @@ def observe(target: Target, group: str, confirmation: Confirmation, *, now: bool
 
 @click.command("secure-joins")
 @click.argument("group", required=False)
-@click.option("--finish", is_flag=True, help="Close kubeadm's own way in, after the last group.")
+@click.option(
+    "--finish",
+    is_flag=True,
+    help="Disable kubeadm's automatic approval of joins, after the last group.",
+)
 @click.option("--undo", is_flag=True, help="Let the group's machines join by themselves again.")
 @click.option(
     "--image",
     "images",
     metavar="AMI",
     multiple=True,
-    help="An image with Regrow's programs for new machines. Repeat it for each architecture.",
+    help="An image with Regrow's scripts for new machines. Repeat it for each architecture.",
 )
 @click.option("--labels", metavar="KEY=VALUE,...", help="Labels of new Nodes.")
 @click.option("--taints", metavar="KEY=VALUE:EFFECT,...", help="Taints of new Nodes.")

@@ -59,7 +59,7 @@ def image(
 ) -> None:
     """Build an image for the machines, unless it exists, and print its id.
 
-    `create` does this by itself if the cluster's file names a version of Kubernetes.
+    `create` does this by itself if the cluster file names a version of Kubernetes.
     """
     from regrow.aws.account_rules import AccountRules
     from regrow.basics.progress import Progress

@@ -29,15 +29,15 @@ _PACKAGES = {"lab": ("moto", "pyroute2", "rattler"), "lab.light": ("moto", "ratt
     "--delays",
     type=click.Choice(["instant", "aws"]),
     default="instant",
-    help="The speed of the played AWS. Default: instant.",
+    help="The speed of the simulated AWS. Default: instant.",
 )
 def demo(*, keep: bool, observe: bool, delays: str) -> None:
     """See Regrow heal a small cluster on this computer. It needs no root.
 
     A worker dies, and another one is drained. Kubernetes' servers and Regrow's functions are real.
-    AWS and the machines are played. The demo ignores your AWS login and your kubeconfig.
+    AWS and the machines are simulated. The demo ignores your AWS credentials and your kubeconfig.
 
-    The first run downloads some 130 MB. The exit code is 1 if the cluster does not heal.
+    The first run downloads some 130 MB. It exits with status 1 if the cluster does not heal.
     """
     flags = [flag for flag, given in (("--keep", keep), ("--observe", observe)) if given]
     _become("lab.light", ["demo", "--delays", delays, *flags])
@@ -90,7 +90,7 @@ def _become_lab(arguments: Sequence[str]) -> NoReturn:
         need = f"root. Run: sudo {as_root}" if is_linux else "Linux, with root."
         raise click.ClickException(
             f"The local cluster needs {need}\n"
-            "`regrow demo --keep` starts a cluster with played machines, which needs no root."
+            "`regrow demo --keep` starts a cluster with simulated machines, which needs no root."
         )
     _become("lab", arguments)
 

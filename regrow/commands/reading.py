@@ -59,10 +59,10 @@ def status(
 ) -> None:
     """Show whether the cluster is healthy, each machine that is not, and each active alert.
 
-    Without an installation of Regrow, the cluster is read with your own kubeconfig and AWS login.
+    If Regrow is not installed, this reads the cluster with your kubeconfig and AWS credentials.
     Nothing is changed.
 
-    Exit code: 0 healthy, 1 in trouble, 3 not read. An alert counts as trouble while its cause
+    Exit status: 0 healthy, 1 in trouble, 3 not read. An alert counts as trouble while its cause
     lasts. Machines that join or leave as they should do not, for example when a group scales.
     """
     from regrow.alert_receivers import receiver_warning
@@ -185,7 +185,7 @@ def explain(target: Target, machine: str) -> None:
 def etcd(target: Target) -> None:
     """Show the members of etcd, how many may fail, and whether a restore would be possible.
 
-    Exit code: 0 if at least one may fail, 1 if none may or etcd raises an alarm, 3 not read.
+    Exit status: 0 if at least one may fail, 1 if none may or etcd raises an alarm, 3 not read.
     """
     from regrow.texts import etcd_text
     from regrow.texts.output import show

@@ -27,7 +27,7 @@ def renew(
     Shows the machines, asks, and begins at once, also outside a window. Regrow goes on without
     this terminal, and stops at the first failure. `regrow status` shows what it waits for.
 
-    Exit code: 0 begun or nothing outdated, 1 refused, 3 not read. With --wait: 0 finished,
+    Exit status: 0 begun or nothing outdated, 1 refused, 3 not read. With --wait: 0 finished,
     1 failed, stopped, or machines with local volumes are left.
     """
     from regrow.renewing import follow_renewals, follow_stop, renewal_request

@@ -76,7 +76,7 @@ def restore(
     --rehearse lets one control plane restore the newest snapshot in a scratch folder. It changes
     nothing in the cluster, so it does not ask.
 
-    Exit code: 0 restored, rehearsed, stopped or nothing to restore, 1 refused or failed, 3 not
+    Exit status: 0 restored, rehearsed, stopped or nothing to restore, 1 refused or failed, 3 not
     read.
     """
     from regrow.texts import restore_text

@@ -25,7 +25,7 @@ def _scenes() -> list[str]:
     multiple=True,
     metavar="SCENE",
     shell_complete=completing(_scenes),
-    help="Play only this scene. You can repeat the option. --dry-run lists all scenes.",
+    help="Run only this scene. You can repeat the option. --dry-run lists all scenes.",
 )
 @click.option(
     "--system",
@@ -68,7 +68,7 @@ def trial(
     It shows its cost and its deadline, and asks. It touches nothing that it has not made. After the
     deadline, a function in your account removes the trial, also without this computer.
 
-    Exit code: 0 every scene that was tried has passed, 1 one has failed or something is left,
+    Exit status: 0 every scene that was tried has passed, 1 one has failed or something is left,
     3 the trial could not be finished.
     """
     from regrow.aws.account_rules import AccountRules

@@ -77,7 +77,7 @@ def refuse_for_all_machines(error: ClientError, cluster: str) -> None:
     code = error.response["Error"]["Code"]
     if code.startswith("AccessDenied"):
         raise UserMustActError(
-            f"Your login may not connect to {cluster}. It needs the IAM policy "
+            f"Your AWS identity may not connect to {cluster}. It needs the IAM policy "
             f"regrow-{cluster}-connect. ({error})"
         ) from error
     if code == "InvalidDocument":

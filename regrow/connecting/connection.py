@@ -119,6 +119,6 @@ class Connection:
         if found.account_id != self.account_id:
             raise UserMustActError(
                 f"This context is for {self.cluster} in the account {self.account_id}, but your "
-                f"AWS login is for {found.account_id}."
+                f"AWS credentials are for {found.account_id}."
             )
         return found

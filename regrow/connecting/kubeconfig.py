@@ -66,7 +66,7 @@ def _locked(file: Path) -> Iterator[None]:
     try:
         lock.touch(0o600, exist_ok=False)
     except FileExistsError:
-        raise ValueError(f"another program is writing it, or has left {lock} behind") from None
+        raise ValueError(f"another process is writing it, or has left {lock} behind") from None
     try:
         yield
     finally:

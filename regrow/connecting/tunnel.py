@@ -89,7 +89,7 @@ class Tunnel:
         self.close()
         if self.is_port_taken():
             raise UserMustActError(
-                f"Another program uses port {self.port}. `regrow connect` chooses a free one."
+                f"Another process uses port {self.port}. `regrow connect` chooses a free one."
             )
         request = {
             "Target": machine,

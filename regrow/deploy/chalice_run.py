@@ -362,7 +362,9 @@ def _chalice(project: Project, *arguments: str, session: Any, say: Say) -> None:
     if process.returncode:
         command = arguments[0]
         reason = failure_in(output)
-        raise DeploymentError(f"chalice {command} ended with {process.returncode}: {reason}")
+        raise DeploymentError(
+            f"chalice {command} exited with status {process.returncode}: {reason}"
+        )
 
 
 def failure_in(output: Sequence[str]) -> str:

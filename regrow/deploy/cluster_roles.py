@@ -53,19 +53,21 @@ def apply_roles(cluster: str, session: Any, say: Callable[[str], None]) -> str |
         initialised_by = names.parameter(cluster, "initialised-by")
         creators = ssm.get_parameters(Names=[initialised_by])["Parameters"]
         if not creators:
-            say("rights in the cluster: the first control plane will apply them from its image")
+            say(
+                "permissions in the cluster: the first control plane will apply them from its image"
+            )
             return None
         revoked = groups_without_roles(cluster, ssm)
         if revoked:
             group_names = ", ".join(sorted(revoked))
             say(
-                f"no rights for {group_names}: these functions use a token now, and "
+                f"no permissions for {group_names}: these functions use a token now, and "
                 "their old certificates may have leaked"
             )
             by_hand = "do it by hand, as `regrow runbook credentials` says"
         if not _has_document(document, ssm):
             say(
-                f"rights in the cluster: there is no document {document}, so you must apply "
+                f"permissions in the cluster: there is no document {document}, so you must apply "
                 f"them: {by_hand}"
             )
             return None
@@ -141,7 +143,7 @@ def apply(
             continue
         if invocation["Status"] == "Success":
             changes = summary(invocation["StandardOutputContent"])
-            say(f"rights in the cluster: {changes}")
+            say(f"permissions in the cluster: {changes}")
             return None
         failure = failure_of(instance, invocation)
         if has_run(invocation):

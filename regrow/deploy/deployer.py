@@ -278,7 +278,7 @@ class Deployer:
         # The first control plane may initialise the cluster while a new stack is created.
         if may_be_initialised or self._previous.stack is None:
             details = ["a control plane applies infra/kubernetes, and changes what differs"]
-            yield Change(Action.CHECK, "rights in the cluster", make, details)
+            yield Change(Action.CHECK, "permissions in the cluster", make, details)
 
     def _function_changes(self) -> Iterator[Change]:
         """Run chalice only for code, new functions and triggers, because it uploads all code."""
@@ -352,7 +352,7 @@ class Deployer:
             if untold := unconfirmed_reason(topic_arn, sns, slack=bool(self.listeners.slack)):
                 yield f"Note: {untold}"
         elif self.listeners == AlertTargets():
-            in_file = "" if API_SERVER in self._settings else "in the cluster's file, or "
+            in_file = "" if API_SERVER in self._settings else "in the cluster file, or "
             yield f"{NO_RECEIVER} Name one {in_file}with --alarm-email ADDRESS or --slack URL"
         yield from self._secrets_key.notes(is_installed=API_SERVER in self._settings)
         if not previous.functions:

@@ -146,7 +146,7 @@ def verified(deployer: Deployer, previous: PreviousDeployment, progress: Progres
 def refuse_missing_roles(deployer: Deployer) -> None:
     if deployer.missing_roles:
         raise RolesMissingError(
-            "the functions are deployed, but their rights in the cluster may be outdated: "
+            "the functions are deployed, but their permissions in the cluster may be outdated: "
             f"{deployer.missing_roles}"
         )
 

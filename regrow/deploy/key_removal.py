@@ -24,7 +24,7 @@ def key_removals(cluster: str, session: Any) -> Iterator[Change]:
     if stack is None:
         return
     if _keys_of_authorities(cluster, session) & {alias, outputs(stack).get(KEY_OUTPUT)}:
-        reason = f"the KMS key {alias} stays, because saved authorities are encrypted with it"
+        reason = f"the KMS key {alias} stays, because saved CAs are encrypted with it"
         yield Change(Action.KEEP, f"stack {name}", lambda say: say(reason), [reason])
         return
     fate = f"AWS deletes the KMS key {alias} after 30 days, and charges nothing for it until then"

@@ -174,7 +174,7 @@ def refuse_users_own_way(api: ApiServer, account: Account) -> None:
     if api.is_gateway:
         raise click.ClickException(
             f"The cluster publishes no address, and {api.url} seems to be a gateway, because it "
-            f"has another authority. Name the API server itself with `{with_address}`."
+            f"has another CA. Name the API server itself with `{with_address}`."
         )
 
 

@@ -177,7 +177,7 @@ def _agents(cluster: ConnectedCluster, roles: Mapping[str, MachineRole]) -> Iter
         elif role.has_policy:
             yield Check("fail", silent, AGENT_FIX)
         else:
-            fix = f"The plan gives its role the rights for that, and then waits.\n{WAKE_AGENT}"
+            fix = f"The plan gives its role the permissions for that, and then waits.\n{WAKE_AGENT}"
             yield Check("note", silent, fix)
 
 

@@ -22,7 +22,7 @@ from regrow.errors import UserMustActError
 
 # The pattern also matches the unit of the snap, which Ubuntu has.
 WAKE_AGENT = (
-    "An SSM Agent that had no rights sleeps for up to half an hour. To wake it, run on the "
+    "An SSM Agent that had no permissions sleeps for up to half an hour. To wake it, run on the "
     "machine:\nsudo systemctl restart '*amazon-ssm-agent.service'"
 )
 AGENT_FIX = (

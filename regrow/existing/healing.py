@@ -381,12 +381,12 @@ def _notes_on_repair(cluster: ConnectedCluster, before: Group, after: Group) -> 
     previous = cluster.previous
     was_healed = before.name in healed_groups(cluster)
     if was_healed and _repairs(before, previous) and not _repairs(after, previous):
-        yield "Without an option, this command switches repair off. To keep it on, add --repair."
+        yield "Without an option, this command disables repair. To keep it on, add --repair."
 
 
 def _notes_on_rights(cluster: ConnectedCluster, named: Group | None = None) -> Iterator[str]:
     if cluster.previous.mode is Mode.OBSERVE:
-        yield "Kubernetes cannot limit the right to change Nodes and pods to one group."
+        yield "Kubernetes cannot limit the permission to change Nodes and pods to one group."
         others = [one.name for one in cluster.groups if one != named and Mode.BY_GROUP.acts_on(one)]
         if others:
             yield f"Regrow will also heal {', '.join(others)}, because of the tag {MODE_TAG}=heal."

@@ -173,9 +173,11 @@ def _aws_rights(sts: Any, iam: Any) -> Check:
         with aws_errors():
             denied = denied_actions(sts, iam)
     except NotReadError:
-        return Check("note", "your AWS rights could not be checked. AWS will name a missing right.")
+        return Check(
+            "note", "your AWS permissions could not be checked. AWS will name a missing one."
+        )
     if denied:
-        text = f"your AWS login seems to lack {', '.join(denied)}"
+        text = f"your AWS identity seems to lack {', '.join(denied)}"
         advice = (
             "Use another --profile, or let others install: --write DIR\n"
             "Ignore this if you have the policies of `regrow policy install`."

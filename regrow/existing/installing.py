@@ -143,7 +143,7 @@ def _plan(cluster: ConnectedCluster, deployer: Deployer, key: SecretsKey) -> Pla
         notes += tag_notes(group, missing_tags(group, cluster.name))
     if cluster.previous.protection is not Protection.OFF:
         heals_them = cluster.previous.protection is Protection.HEAL
-        healed = ", ".join(sorted(healed_groups(cluster))) or "no group of workers"
+        healed = ", ".join(sorted(healed_groups(cluster))) or "no worker group"
         summary = (
             f"Regrow will be updated. It goes on {'healing' if heals_them else 'saving'} the "
             f"control planes, and healing {healed}."

@@ -209,7 +209,7 @@ def _problems_of_images(group: str, images: Iterable[Image], wanted: Wanted) -> 
             )
     if is_refused:
         yield (
-            "Name an image with Regrow's programs (`regrow image` makes one): "
+            "Name an image with Regrow's scripts (`regrow image` makes one): "
             + follow_up("regrow", "secure-joins", group, *options, *wanted.node_options)
         )
 
@@ -253,7 +253,7 @@ def _missing_fields(
     if template.profile != profile:
         warning = (
             f"The instance profile {template.profile} is replaced. First attach the policies of "
-            f"its role to the role {profile}. Otherwise new machines lose these rights."
+            f"its role to the role {profile}. Otherwise new machines lose these permissions."
         )
         yield _Field(
             "IamInstanceProfile",

@@ -239,7 +239,7 @@ def undo(target: Target, confirmation: Confirmation) -> None:
         *_stack_removals(cluster.name, instances, account),
     ]
     backups = kept_backups(cluster.name, account)
-    summary = "Regrow will take no more snapshots, and loses its right to run commands there."
+    summary = "Regrow will take no more snapshots, and loses its permission to run commands there."
     plan = Plan(changes, summary, backups if changes else ())
     confirmation.about(account, cluster.place).approve(plan)
     carry_out(plan)

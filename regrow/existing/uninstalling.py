@@ -104,7 +104,9 @@ def uninstall_from_aws(target: Target, confirmation: Confirmation) -> None:
         if group not in of_control_planes:
             changes += tag_removals(group, account)
     rest = follow_up("regrow", "uninstall", "--cluster", name)
-    notes = [f"If the cluster still exists, Regrow's rights and marks stay there until: {rest}"]
+    notes = [
+        f"If the cluster still exists, Regrow's permissions and marks stay there until: {rest}"
+    ]
     notes += [
         f"Regrow decides who joins {group.name}. Afterwards, no new machine can join from it."
         for group in groups

@@ -220,7 +220,7 @@ For minimal monitoring, deploy the stack with `--parameter-overrides Monitoring=
 ## Remove
 
 1. Run `{uninstall}`. It also removes the stack, the hooks, the tags and the
-   rights in the cluster.
+   permissions in the cluster.
 2. Remove the same from your code.
 """
 

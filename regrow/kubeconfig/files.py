@@ -69,7 +69,7 @@ _FILE = {
     "contexts": [{"name": str, "context": {"cluster": str, "user": str, "namespace": str}}],
 }
 _NONE_IF_ABSENT = (".user.exec", ".user.auth-provider")
-_TYPE_NAMES = {str: "a text", bool: "true or false", list: "a list", dict: "an object"}
+_TYPE_NAMES = {str: "a string", bool: "true or false", list: "a list", dict: "an object"}
 
 
 class KubeconfigError(UserMustActError):

@@ -156,7 +156,7 @@ def _check_program(user: Fields) -> None:
 
 def _run_program(program: Fields, cluster: Fields) -> Login:
     """Run it without a time limit, because it may wait for a login in a browser."""
-    name = f"the login program {excerpt(program['command'], 300)}"
+    name = f"the credential plugin {excerpt(program['command'], 300)}"
     # kubectl searches its own PATH, not that of `env`, and runs nothing from a relative folder.
     executable = shutil.which(program["command"])
     if not executable or not Path(executable).is_absolute():

@@ -45,9 +45,9 @@ _OF_RESTORES = (_RESTORE, "REGROW_RESTORE_WAIT_S", "REGROW_REPLACE_BROKEN_AFTER_
 _HEAL_OR_OBSERVE = "`regrow heal` or `regrow observe`"
 _SET_ELSEWHERE = {
     **SET_BY_COMMAND,
-    AUTHORITIES_KEY: "back_up_authorities in the cluster's file, or `regrow protect`",
+    AUTHORITIES_KEY: "back_up_authorities in the cluster file, or `regrow protect`",
     # That command also checks the way to S3, and adds the machines' rights and the bucket's rule.
-    **dict.fromkeys((FREQUENT_SNAPSHOTS, SAVE_JOURNALS), "the cluster's file and `regrow create`"),
+    **dict.fromkeys((FREQUENT_SNAPSHOTS, SAVE_JOURNALS), "the cluster file and `regrow create`"),
     MODE_TAG: _HEAL_OR_OBSERVE,
     JOINS_TAG: "`regrow secure-joins`",
     HOLD_LAUNCHES_TAG: "`regrow heal --hold-launches`",
@@ -135,7 +135,7 @@ def _refuse_without_effect(name: str, value: str | None, previous: PreviousDeplo
         )
     if name == _RESTORE and lacks_authorities({**previous.settings, name: value}):
         raise click.ClickException(
-            f"{name}=snapshot needs back_up_authorities = true in the cluster's file."
+            f"{name}=snapshot needs back_up_authorities = true in the cluster file."
         )
 
 
@@ -157,7 +157,7 @@ def _limit_fields(default: Limit, value: str) -> dict[str, float]:
     match = _LIMIT.fullmatch(value)
     if not match or match["side"] not in (None, side) or match["period"] not in (None, period):
         raise click.ClickException(
-            f"{default.name} is {quoted(value)}; it must be a number, a text such as "
+            f"{default.name} is {quoted(value)}; it must be a number, a string such as "
             f"'{default.text}', or {NO_ALARM}"
         )
     bound = float(match["bound"])

@@ -18,7 +18,7 @@ from functions.domain.printable import printable_lines
 from regrow.advice import COMMAND, for_this_cluster
 from regrow.texts.words import VERDICTS
 
-NOT_INSTALLED = "Regrow is not installed here. Your own rights were used."
+NOT_INSTALLED = "Regrow is not installed here. Your own credentials were used."
 
 _WIDTH_OF_A_PIPE = 10_000
 """The width for a program that reads the text, so that it gets each row in one line."""

@@ -172,7 +172,7 @@ def readiness(preview: Answer) -> str:
     elif preview.get("protected"):
         keys = f"no; {follow_up('regrow', 'protect', '--back-up-authorities')}"
     else:
-        keys = "no; set back_up_authorities = true in the cluster's file"
+        keys = "no; set back_up_authorities = true in the cluster file"
     rows = [
         ("restore from a survivor", _possible(ready["against_survivor"])),
         ("restore from a snapshot", _possible(ready["against_snapshot"])),
@@ -180,7 +180,7 @@ def readiness(preview: Answer) -> str:
             "age of the last verified snapshot",
             _age(snapshot["at"], preview["at"]) if snapshot else "none",
         ),
-        ("authorities' keys saved", keys),
+        ("CA keys saved", keys),
     ]
     if intervals := preview.get("intervals"):
         rows.insert(3, ("time between snapshots", _interval(intervals)))

@@ -64,7 +64,7 @@ def lose_all(scene: Scene) -> None:
             snapshots = cluster.installation.read({"do": "snapshots"})["snapshots"]
             return any(one["revision"] >= first and one["authorities_saved"] for one in snapshots)
 
-        scene.must("a snapshot has the first write, and saved authorities", is_saved)
+        scene.must("a snapshot has the first write, and saved CAs", is_saved)
         _await_writes(scene, writer)
         victims = sorted(cluster.members(CONTROL_PLANES)[0])
         scene.begin(victims[0], f"terminating {', '.join(victims[1:])} and")

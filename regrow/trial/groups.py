@@ -82,7 +82,7 @@ def renew_workers(scene: Scene) -> None:
     scene.require([scene.run("renew", group, "--stop", "--wait"), launch])
     scene.require(scene.until(lambda: (_judge_calm(scene),)))
     ended = sorted(old - cluster.members()[0].keys())
-    scene.answers.give("refresh-cancel", not ended, f"{len(ended)} old workers have ended")
+    scene.answers.give("refresh-cancel", not ended, f"{len(ended)} old workers are terminated")
     scene.require([scene.run("renew", group, "--yes", "--wait", within_s=1800)])
     left = sorted(one for one, state in cluster.members()[0].items() if state == "InService")
     scene.findings.append(judge_none("every worker is renewed", old.intersection(left)))

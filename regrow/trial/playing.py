@@ -138,7 +138,7 @@ def _play(script: Script, scene: Scene, outcome: Outcome, report: Report) -> boo
         unfinished = str(error)
     whole = scene.until(scene.judge_whole, within_s=within_s)
     denials = judge_none(
-        "the functions have the rights that they need", scene.cluster.denials(since)
+        "the functions have the permissions that they need", scene.cluster.denials(since)
     )
     # The refusal comes first, because it is the likely cause of all else.
     outcome.findings.insert(0, denials)

@@ -7,7 +7,7 @@ from dataclasses import dataclass, field
 QUESTIONS = {
     "images": "Does the image build from the package sources, and do its machines join?",
     "prices": "Does the price list have each product?",
-    "tunnel": "Does the tunnel of `regrow connect` work with this login?",
+    "tunnel": "Does the tunnel of `regrow connect` work with these credentials?",
     "flannel": "Do the security groups carry flannel's packets between machines?",
     "console": "Does EC2's console show a boot by the time that the machine is in service?",
     "status-checks": "Do EC2's status checks notice a network interface that is down?",

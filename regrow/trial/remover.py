@@ -314,5 +314,7 @@ def handler(event: Mapping[str, Any], context: Any) -> dict[str, Any]:
     if result.is_done:
         print(f"{trial} is removed. Its last stack costs nothing: regrow trial --remove")
     else:
-        print(f"Giving up: {result}. To remove the rest with your rights: regrow trial --remove")
+        print(
+            f"Giving up: {result}. To remove the rest with your credentials: regrow trial --remove"
+        )
     return asdict(result)

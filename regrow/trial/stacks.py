@@ -121,7 +121,7 @@ def remove_trial(trial: str, session: Any, say: Say) -> Removal:
     rest = remover.one_round(deletes=False)
     by_command = rest.left
     if not rest.is_done:
-        say("removing the rest with your own rights")
+        say("removing the rest with your own credentials")
         rest = _repeat(remover.one_round, say)
     if rest.is_done:
         formation, iam = session.client("cloudformation"), session.client("iam")

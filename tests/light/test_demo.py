@@ -93,7 +93,7 @@ def test_the_demo_heals_beside_the_users_login_and_keeps_its_cluster_until_down(
     }
     story = user.run("demo", "--keep")
 
-    for said in ("Real:", "Played:", "all 20 pods run again", "its last pod has left", "Healed"):
+    for said in ("Real:", "Simulated:", "all 20 pods run again", "its last pod has left", "Healed"):
         assert said in story
     died, drained = json.loads((RECORDS / "demo.json").read_text())["scenes"]
     assert drained["machine"] in (RECORDS / "demo.html").read_text()

@@ -186,7 +186,7 @@ BOTH_REFUSE = {
     "another version": text("apiVersion must be v1", config(apiVersion="v2")),
     "a name twice": text("user 'a' twice", config(users=[{"name": "a", "user": TOKEN}] * 2)),
     "an unknown context": text("no context 'b'", config(current_context="b")),
-    "a number": one("users[0].user.token must be a text", user={"token": 1234}),
+    "a number": one("users[0].user.token must be a string", user={"token": 1234}),
     "a text as a switch": one("must be true or false", {"insecure-skip-tls-verify": "false"}),
     "no base64": one("client-key-data must be base64", user=PAIR | {"client-key-data": SECRET}),
     "a bad port": one("server must be a URL", {"server": "https://127.0.0.1:port"}),

@@ -110,7 +110,7 @@ def test_an_empty_document_at_the_end_is_dropped(tmp_path):
 def test_the_lock_of_kubectl_is_respected(tmp_path):
     file, lock = tmp_path / "config", tmp_path / "config.lock"
     lock.touch()
-    with pytest.raises(UserMustActError, match="another program is writing it"):
+    with pytest.raises(UserMustActError, match="another process is writing it"):
         add(file)
     assert list(tmp_path.iterdir()) == [lock]
     lock.unlink()

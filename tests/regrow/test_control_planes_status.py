@@ -128,7 +128,7 @@ def test_etcd_promises_a_restore_only_from_a_survivor_and_by_command(functions: 
     assert "restore from a survivor possible" in shown
     assert any(row.startswith("restore from a snapshot not possible: only by") for row in shown)
     assert "restore by itself nothing; Regrow waits for `regrow restore" in "\n".join(shown)
-    assert "cluster's file" not in " ".join(shown)
+    assert "cluster file" not in " ".join(shown)
 
 
 def test_a_created_cluster_gets_no_second_list(functions: Server) -> None:

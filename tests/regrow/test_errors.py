@@ -70,7 +70,7 @@ def test_an_expired_sso_login_names_the_command_that_renews_it(home: Path) -> No
     command += ["--region", "us-east-1"]
     done = subprocess.run(command, capture_output=True, text=True, check=False)
     assert done.returncode == 3
-    assert done.stderr.startswith("Error: Your AWS login has expired or is missing. ")
+    assert done.stderr.startswith("Error: Your AWS session has expired or is missing. ")
     assert "Run `aws sso login --profile team`." in done.stderr
     assert "Traceback" not in done.stderr
 
@@ -188,7 +188,7 @@ def test_a_narrow_terminal_wraps_and_a_pipe_gets_whole_rows(functions: Server) -
             ConnectTimeoutError(object(), "x"),
             "Kubernetes does not answer: the connection timed out\n",
         ),
-        (LoginRefreshRequired(), "Your AWS login has expired or is missing. Run `aws login`."),
+        (LoginRefreshRequired(), "Your AWS session has expired or is missing. Run `aws login`."),
         (EndpointConnectionError(endpoint_url="https://ec2"), "AWS does not answer"),
     ],
 )

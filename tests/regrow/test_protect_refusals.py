@@ -138,7 +138,7 @@ def test_each_lack_of_a_machine_is_named_with_its_fix(account, agents):
     give_role(machine, account.groups["web"][0])
     assert found("fail") == []
     notes = "\n".join(found("note"))
-    assert f"does not reach {machine}: The plan gives its role the rights" in notes
+    assert f"does not reach {machine}: The plan gives its role the permissions" in notes
     assert "up to half an hour" in notes
     assert "sudo systemctl restart '*amazon-ssm-agent.service'" in notes
     assert "workers have the role nodes too" in notes
@@ -148,7 +148,7 @@ def test_each_lack_of_a_machine_is_named_with_its_fix(account, agents):
     policy = iam.create_policy(PolicyName="regrow-prod-control-planes", PolicyDocument=document)
     iam.attach_role_policy(RoleName="nodes", PolicyArn=policy["Policy"]["Arn"])
     (no_agent,) = found("fail")
-    assert f"does not reach {machine}: An SSM Agent that had no rights" in no_agent
+    assert f"does not reach {machine}: An SSM Agent that had no permissions" in no_agent
     assert "install it there and in the image" in no_agent
     agents.append(machine)
     assert found("fail") == []

@@ -301,7 +301,7 @@ def test_etcd_says_that_both_restores_are_possible(functions):
         "restore from a snapshot possible",
         "age of the last verified snapshot 2 min",
         "time between snapshots 1 h",
-        "authorities' keys saved yes",
+        "CA keys saved yes",
         "rehearsal not rehearsed (`regrow restore --rehearse --region us-east-1`)",
         "images too old for a restore none",
         'restore = "survivor" by itself: start instances, and restore from a survivor',

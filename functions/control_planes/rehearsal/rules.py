@@ -54,7 +54,7 @@ def why_due(ready: Readiness, settings: Settings, now: datetime) -> str | None:
         return f"the last rehearsal was at {verdict.began_at:%F %T} UTC"
     is_read = not any(isinstance(one, Unknown) for one in ready.launches.values())
     if is_read and verdict.subject != subject_of(ready, settings):
-        return "a version, an image or an authority has changed since the last rehearsal"
+        return "a version, an image or a CA has changed since the last rehearsal"
     return None
 
 

@@ -120,7 +120,7 @@ def _of_cluster(ready: Readiness, settings: Settings) -> Iterator[RestoreObstacl
             remedy = "let Regrow heal their group"
             yield RestoreObstacle("Regrow only observes the control planes", remedy, against=_BOTH)
         if blocker := snapshot_blocker(ready.snapshot):
-            remedy = "set back_up_authorities = true in the cluster's file"
+            remedy = "set back_up_authorities = true in the cluster file"
             yield RestoreObstacle(blocker, "" if settings.authorities_key else remedy)
     if desired == 1:
         yield RestoreObstacle("a single control plane leaves no survivor", against=_SURVIVOR)
@@ -138,13 +138,13 @@ def of_backups(ready: Readiness, settings: Settings) -> Iterator[RestoreObstacle
         if snapshot and one.has_failed and one.covers(snapshot):
             yield RestoreObstacle(one.reason, "choose another one: regrow snapshots")
     if isinstance(state, str) and state != "Enabled":
-        reason = f"the KMS key {key} of the saved authorities is in the state {printable(state)}"
+        reason = f"the KMS key {key} of the saved CAs is in the state {printable(state)}"
         remedy = "follow 'The saved authorities cannot be opened': regrow runbook etcd"
         yield RestoreObstacle(reason, remedy, "key")
     needed = set(snapshot.authorities if snapshot and snapshot.authorities_saved else ())
     if isinstance(ready.authorities, frozenset) and (gone := needed - ready.authorities):
         parameter = f"/regrow/{settings.cluster}/authorities/{min(gone)}"
-        reason = f"the parameter {parameter} of a saved authority is gone"
+        reason = f"the parameter {parameter} of a saved CA is gone"
         remedy = "find out what deletes it. Regrow saves it again with the next regular snapshot"
         yield RestoreObstacle(reason, remedy, "authorities")
 

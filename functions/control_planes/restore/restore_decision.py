@@ -338,7 +338,7 @@ def _from_freshest(
             kind, bound = RemedyKind.SNAPSHOT, floor.at
             reason += "" if floor == snapshot else _NEWEST_UNFIT
         else:
-            reason += ", but does not fit the versions or the programs there"
+            reason += ", but does not fit the versions or the scripts there"
     return Remedy(
         kind,
         reason,

@@ -108,8 +108,8 @@ def _authorities_expire(authority: Certificate, now: datetime) -> AlertMessage:
     end = authority.not_after
     text = (
         f"{printable(authority.file)} is valid until {end:%F}, and the whole cluster then stops. "
-        "Neither Regrow nor kubeadm renews an authority. Move to a new cluster before that day, or "
-        f"replace the authorities by hand: {_RUNBOOK}"
+        "Neither Regrow nor kubeadm renews a CA. Move to a new cluster before that day, or "
+        f"replace the CAs by hand: {_RUNBOOK}"
     )
     subject = f"A certificate authority expires on {end:%F}"
     if end - now <= WARNED_AHEAD:
@@ -122,7 +122,7 @@ def _unanswered(problem: str, policy: Policy) -> AlertMessage:
     text = (
         f"{sentence(printable(problem))}Regrow keeps trying. Meanwhile, it renews no certificates "
         "and may miss their expiry. Check the machine's SSM Agent. If the SSM document `upkeep` "
-        f"or the right to send it is missing, run: {command}"
+        f"or the permission to send it is missing, run: {command}"
     )
     return AlertMessage("upkeep-failed", "Regrow cannot look after the certificates", text, 7 * DAY)
 

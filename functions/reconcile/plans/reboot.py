@@ -128,7 +128,7 @@ def _drain_steps(drain: RunningDrain, deadline: timedelta) -> tuple[Step, ...]:
     reason = (
         f"{drain.verdict.reason}. Regrow has drained it for {duration_text(deadline)}, but "
         f"{wait.reason}. Its Node stays cordoned. Regrow goes on when these pods are gone, so "
-        "let their budgets allow an eviction, or delete them.\n"
+        "let their PDBs allow an eviction, or delete them.\n"
         f"To see what holds them: {command_line('regrow', 'explain', facts.instance_id)}"
     )
     return (AlertUnrepairable(facts.instance_id, reason), *steps, wait)

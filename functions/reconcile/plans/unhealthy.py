@@ -240,7 +240,7 @@ def _exhausted_reason(problem: HealthProblem, record: RepairRecord, repair: Repa
     tried = ", ".join(actions) or "none"
     has_steps = bool(repair.steps(problem.symptom))
     why = "; ".join(repair.errors) or (
-        "no repair step is left" if has_steps else "repairs are switched off for this group"
+        "no repair step is left" if has_steps else "repairs are disabled for this group"
     )
     return f"{problem}. Repairs tried: {tried}. Regrow stops here, because {why}."
 

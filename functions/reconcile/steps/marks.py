@@ -86,7 +86,7 @@ def _stopped(machines: list[InstanceId], lasting: timedelta) -> AlertMessage:
 def _refused(error: str) -> AlertMessage:
     text = (
         f"Regrow cannot change the readiness of pods on a silent host: {sentence(error)}"
-        f"{_AS_BEFORE} To give it the right, run `regrow heal GROUP --mark-pods`, or "
+        f"{_AS_BEFORE} To grant the permission, run `regrow heal GROUP --mark-pods`, or "
         "`regrow create FILE` if Regrow has created the cluster."
     )
     subject = "Regrow may not mark pods"

@@ -137,7 +137,7 @@ def _skip_shutdown(machine: InstanceId, group: str, ports: Ports) -> None:
     """
     try:
         if ports.autoscaling.has_other_terminate_hooks(group):
-            reason = f"{group} has a terminate hook of another program"
+            reason = f"{group} has a terminate hook of another tool"
             ports.log.info("shutdown_not_skipped", machine=machine, reason=reason)
             return
         ports.ec2.terminate_without_shutdown(machine)

@@ -134,7 +134,7 @@ def await_regular_snapshot(cluster: Cluster) -> None:
             request_control_plane_pass(cluster)
         return began_at > asked_at and "authorities_saved" in item
 
-    wait_for("a new snapshot with saved authorities", is_saved, every_s=1.0)
+    wait_for("a new snapshot with saved CAs", is_saved, every_s=1.0)
 
 
 def damage_snapshot(cluster: Cluster) -> str:

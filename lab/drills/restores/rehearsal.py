@@ -150,7 +150,7 @@ def _deleted_image(cluster: Cluster) -> Iterator[None]:
 _FAULTS: tuple[tuple[str, str, Callable[[Cluster], AbstractContextManager[None]]], ...] = (
     ("a damaged snapshot", "is damaged", _damaged_snapshot),
     ("a disabled key", "is in the state Disabled", _disabled_key),
-    ("a deleted parameter", "of a saved authority is gone", _deleted_parameter),
+    ("a deleted parameter", "of a saved CA is gone", _deleted_parameter),
     ("suspended launches", "is suspended", _suspended_launches),
     ("a deleted image", "no machine could launch", _deleted_image),
 )

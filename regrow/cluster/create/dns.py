@@ -86,7 +86,7 @@ class CoreDns:
         if any('"kube-dns"' in selector or selector == "{}" for selector in selectors):
             self.run(self._command("delete", "poddisruptionbudget", BUDGET, "--ignore-not-found"))
         elif all(name != BUDGET for name, _ in budgets):
-            self.say("giving CoreDNS a disruption budget")
+            self.say("giving CoreDNS a PodDisruptionBudget")
             apply = self._command("apply", "--filename=-")
             self.run(f"echo {shlex.quote(json.dumps(_BUDGET))} | {apply}")
 

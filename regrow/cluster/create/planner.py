@@ -208,7 +208,7 @@ class Creation:
             )
             if choices.limits is not None:
                 details += changed_limits(previous, choices.limits)
-            uncompared = "code, triggers and rights were"
+            uncompared = "code, triggers and permissions were"
         kept = Change.keeping("functions")
         action = Action.UPDATE if details else Action.KEEP
         note = f"their {uncompared} not compared: {error}"

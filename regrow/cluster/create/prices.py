@@ -60,7 +60,7 @@ class PriceList:
         quick = Config(connect_timeout=3, read_timeout=10, retries={"total_max_attempts": 2})
         self._client = session.client("pricing", region_name=_API_REGION, config=quick)
         if self.region.startswith(("cn-", "us-gov-", "us-iso", "eu-iso", "eusc-")):
-            self.problem = f"a login for {self.region} is not valid in {_API_REGION}"
+            self.problem = f"credentials for {self.region} are not valid in {_API_REGION}"
 
     def usd(self, product: Product) -> float | None:
         """Return the price of one unit, or None unless the list has exactly one."""

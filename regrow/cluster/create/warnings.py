@@ -125,7 +125,7 @@ def _lost_thresholds(spec: ClusterSpec) -> Iterator[str]:
         lost = [signal for signal in _THRESHOLDS if signal not in given]
         if lost and "mergeDefaultEvictionSettings" not in options.kubelet:
             yield (
-                f"{table}.kubelet.evictionHard switches off the thresholds that it leaves out: "
+                f"{table}.kubelet.evictionHard disables the thresholds that it leaves out: "
                 f"{', '.join(lost)}. To keep them, add mergeDefaultEvictionSettings = true."
             )
 

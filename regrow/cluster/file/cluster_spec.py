@@ -258,7 +258,7 @@ def parse_spec(
     given_settings = read.optional_table(content, "settings")
     settings = read.settings(given_settings)
     read.wrong.extend(
-        f"settings.{name} is not for a cluster's file; it is set by {command}"
+        f"settings.{name} is not for a cluster file; it is set by {command}"
         for name, command in of_other_commands(settings).items()
     )
     settings |= read.restoring(content, settings)
@@ -622,7 +622,7 @@ class _Reader:
             )
         elif lacks_authorities({**settings, **chosen}):
             self.wrong.append(
-                'restore is "snapshot", which needs the saved keys of the authorities; add '
+                'restore is "snapshot", which needs the saved keys of the CAs; add '
                 "back_up_authorities = true"
             )
         for name, setting in RESTORE_FIELDS.items():

@@ -41,7 +41,7 @@ pod_identity = "{pod_identity}"
 count = {control_planes}
 instance_type = "{instance_type}"
 
-# Each group of workers has its own table.
+# Each worker group has its own table.
 [workers.worker]
 # One for each zone, so that a pod whose volume is tied to a zone finds a worker there.
 count = 3

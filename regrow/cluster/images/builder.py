@@ -149,7 +149,7 @@ class Builder:
 
     def wait_for_agent(self) -> None:
         self.say("waiting for the builder's SSM Agent")
-        agent = "the builder's SSM Agent, which needs a way to Systems Manager"
+        agent = "the builder's SSM Agent, which needs access to Systems Manager"
         wait_for(agent, self._agent, self.say, _STEP_S)
 
     def stop(self) -> None:

@@ -56,7 +56,7 @@ def refusal(
     if deployed and url != deployed:
         return (
             f"the tokens of this cluster have the issuer {deployed}. So pod_identity cannot be "
-            "switched off, and pod_issuer_url cannot change. You can remove all pod_roles"
+            "disabled, and pod_issuer_url cannot change. You can remove all pod_roles"
         )
     unprepared = sorted(name for name, one in control_planes.items() if one.issuer != url)
     if wanted.identity == ON and unprepared:

@@ -225,7 +225,7 @@ def test_a_blocked_drain_stops_it_but_keeps_the_pod_beyond_the_deadline() -> Non
     scene.run_until(lambda: ONE in scene.ended_at)
     scene.world.budgeted.add("web-1")
     scene.run(minutes(4))
-    assert scene.renewal.reason.startswith(f"Regrow drains {ONE}, and the disruption budget")
+    assert scene.renewal.reason.startswith(f"Regrow drains {ONE}, and the PodDisruptionBudget")
     scene.run(minutes(10))
     since = scene.world.nodes[ONE].draining_since(scene.world.now)
     assert since

@@ -68,7 +68,7 @@ def delete_the_template(world):
 
 OBSTACLES = {
     "is in the state Disabled": lambda world: setattr(world.disks, "key_state", "Disabled"),
-    "of a saved authority is gone": delete_authorities,
+    "of a saved CA is gone": delete_authorities,
     "lacks the snapshot": empty_the_bucket,
     "Launch of drill-control-plane is suspended": suspend("Launch"),
     "HealthCheck of drill-control-plane is suspended": suspend("HealthCheck"),

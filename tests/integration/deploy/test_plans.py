@@ -137,7 +137,7 @@ def test_a_bare_heal_says_that_it_switches_repair_off(user: User) -> None:
     plan = user.runs_as_planned("heal web")
     assert "regrow:repair-silent: restart=60 -> not set" in plan
     assert "reboot=420 replace -> none" in plan
-    assert "switches repair off" in plan
+    assert "disables repair" in plan
 
 
 def test_the_repair_of_flapping_needs_its_own_option_and_ends_with_the_repair(user: User) -> None:

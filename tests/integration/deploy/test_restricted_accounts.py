@@ -350,7 +350,7 @@ def test_the_provider_comes_with_the_first_role_and_one_that_exists_stays(site):
         assert providers(site) == [provider]
     edit(ROLE, "")
     edit('pod_identity = "on"', 'pod_identity = "off"')
-    assert "cannot be switched off" in regrow("check", str(FILE), exit_code=1).stderr
+    assert "cannot be disabled" in regrow("check", str(FILE), exit_code=1).stderr
 
 
 def test_cloudformation_rolls_a_spot_group_back_under_the_scp(site):

@@ -89,7 +89,7 @@ def brought(account: Account) -> tuple[str | None, str]:
 
 def test_one_control_plane_applies_the_rights_for_the_whole_cluster() -> None:
     account = Account()
-    assert brought(account) == (None, "rights in the cluster: 1 created, 2 unchanged")
+    assert brought(account) == (None, "permissions in the cluster: 1 created, 2 unchanged")
     assert account.asked == [ONE]
     assert {"regrow:remediators", "regrow:minters", "regrow:approvers"} <= account.subjects()
 
@@ -136,7 +136,7 @@ def test_another_control_plane_is_asked_only_if_the_command_did_not_run() -> Non
 
 def test_after_a_certificate_leak_only_the_token_of_the_identity_keeps_its_rights() -> None:
     account = Account(tokens=("remediate",))
-    assert "no rights for regrow:remediators" in brought(account)[1]
+    assert "no permissions for regrow:remediators" in brought(account)[1]
     assert account.subjects() >= {"remediate", "regrow:minters"}
     assert "regrow:remediators" not in account.subjects()
 

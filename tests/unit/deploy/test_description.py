@@ -70,12 +70,12 @@ def test_the_example_file_of_a_released_version_switches_no_restore_on() -> None
         (
             {"settings": {"REGROW_CONTROL_PLANES": "heal"}},
             {"settings": {"REGROW_CONTROL_PLANES": "off"}},
-            "REGROW_CONTROL_PLANES is not for a cluster's file.* `regrow protect`",
+            "REGROW_CONTROL_PLANES is not for a cluster file.* `regrow protect`",
         ),
         (
             {"settings": {"REGROW_API_SERVER": "https://api.test"}},
             {"settings": {"REGROW_MODE": "observe"}},
-            "REGROW_API_SERVER is not for a cluster's file.* `regrow install`",
+            "REGROW_API_SERVER is not for a cluster file.* `regrow install`",
         ),
     ],
 )

@@ -214,7 +214,7 @@ def test_without_repair_steps_the_operator_is_notified_that_nothing_was_tried() 
     (told,) = planned(remembered(doubt(500), 500, fleet=none))
     said = (
         f"{assess(silent(500)).problem}. Repairs tried: none. Regrow stops here, because "
-        f"repairs are switched off for this group.\nTo replace it, run: regrow replace {ONE}"
+        f"repairs are disabled for this group.\nTo replace it, run: regrow replace {ONE}"
     )
     assert told == AlertUnrepairable(ONE, said)
 

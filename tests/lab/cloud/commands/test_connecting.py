@@ -325,7 +325,7 @@ def test_only_the_policy_for_connecting_gives_a_certificate_and_a_tunnel(account
 def test_each_obstacle_is_named_and_no_kubeconfig_is_written(computer, control_plane, monkeypatch):
     assert f"It has made: {CLUSTER}." in computer.connect("other", exit_code=3).output
     other_account = computer.connect(CLUSTER, "--for-kubectl", "000000000000", exit_code=3)
-    assert f"your AWS login is for {ACCOUNT}" in other_account.output
+    assert f"your AWS credentials are for {ACCOUNT}" in other_account.output
     control_plane.name_server(f"https://127.0.0.1:{closed_port()}")
     assert "Use --tunnel." in computer.connect("--direct", exit_code=3).output
     monkeypatch.setenv("PATH", str(computer.home))

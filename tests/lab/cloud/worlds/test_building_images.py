@@ -213,7 +213,7 @@ def test_a_job_shows_all_its_output_and_runs_again_only_after_a_failure(site: Si
     said: list[str] = []
     shell = Shell(builder.ssm, builder.instance_id, said.append)
     job = Job("echo >> /run/runs; seq 9000; printf 'ä\\033[2J'; test -e /run/may-pass", {})
-    with pytest.raises(ScriptError, match=r"(?s)counting ended with exit code 1 .*9000"):
+    with pytest.raises(ScriptError, match=r"(?s)counting exited with status 1 .*9000"):
         site.inside(shell.run_job, job, "counting")
     assert said[1:-1] == [f"  {number}" for number in range(1, 9001)]
     assert said[-1].startswith("  ä")

@@ -51,8 +51,8 @@ def test_a_machine_that_was_drained_and_released_in_order_keeps_every_promise() 
             "every pod of it was evicted, none deleted",
         ),
         (replace(IN_ORDER, lost={"web-1": True}), "every pod of it was evicted, none deleted"),
-        (replace(IN_ORDER, least_ready=14), "their disruption budget was kept at every moment"),
-        (replace(IN_ORDER, least_ready=None), "their disruption budget was kept at every moment"),
+        (replace(IN_ORDER, least_ready=14), "their PDB was respected at every moment"),
+        (replace(IN_ORDER, least_ready=None), "their PDB was respected at every moment"),
         (
             replace(IN_ORDER, out_of_targets_at=after(1.1)),
             "it was out of its target groups before its first pod ended",

@@ -66,7 +66,7 @@ def test_a_machine_that_was_empty_in_time_keeps_every_promise() -> None:
         ),
         (replace(TAKEN, lost={"web-1": True, "web-2": False}), EVICTED),
         (replace(TAKEN, lost={"web-1": True}), EVICTED),
-        (replace(TAKEN, least_ready=14), "their disruption budget was kept at every moment"),
+        (replace(TAKEN, least_ready=14), "their PDB was respected at every moment"),
         (replace(TAKEN, drained_at=after(120.1 + WATCHED_LATE_S)), EMPTY),
         (replace(TAKEN, drained_at=None), EMPTY),
         (replace(TAKEN, node_gone_at=after(121)), "its Node went only when EC2 said terminated"),
