@@ -40,7 +40,7 @@ nav:
       - docs/on-call.md
       - docs/alerts.md
       - docs/limitations.md
-  - Run-books:
+  - Runbooks:
       - docs/runbooks/stuck-case.md
       - docs/runbooks/etcd.md
       - docs/runbooks/dead-letters.md

@@ -27,7 +27,7 @@ ROWS: dict[str, tuple[str, str, dict[str, float]]] = {
         "s",
         {"50": 75, "500": 150},
     ),
-    "busy_loss_s": ("the same, while the processors are fully busy", "s", {"500": 300}),
+    "busy_loss_s": ("the same, while the CPUs are fully busy", "s", {"500": 300}),
     "two_lost_s": (
         "two of three are lost: until the API accepts writes",
         "s",
@@ -49,7 +49,7 @@ ROWS: dict[str, tuple[str, str, dict[str, float]]] = {
     ),
     "saving_s": ("one snapshot takes", "s", {}),
     "compressed_mb": ("its size", "MB", {}),
-    "timer_mib": ("most memory of the program that takes it", "MiB", {}),
+    "timer_mib": ("most memory of the process that takes it", "MiB", {}),
     "monthly_usd": ("frequent snapshots cost in a month", "USD", {"50": 3}),
     "rehearsal_s": ("a rehearsal takes", "s", {}),
     "rehearsal_p99_ratio": (

@@ -7,7 +7,7 @@ from typing import Any
 
 _ENTRIES = {
     "docs/alerts.md": ("## All alerts", r"^(\| )(`(?!alert`)([a-z-]+)`)"),
-    "docs/monitoring.md": ("## The limits", r"^(- )(\*\*`(\w+)`)"),
+    "docs/monitoring.md": ("## The thresholds", r"^(- )(\*\*`(\w+)`)"),
 }
 """For each page, the heading above its entries, and how an entry begins."""
 

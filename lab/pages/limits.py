@@ -10,7 +10,7 @@ from regrow.deploy.monitoring.limits import Limit, LimitScope, read_limits
 from regrow.deploy.monitoring.metrics import source_of
 
 PAGE = CHECKOUT / "docs" / "monitoring.md"
-HEADING = "## The limits\n"
+HEADING = "## The thresholds\n"
 _TITLES = {
     LimitScope.MACHINE: "Each machine",
     LimitScope.CONTROL_PLANE: "Each control plane",

@@ -66,8 +66,8 @@ If Kubernetes refuses such a role, an installation or an upgrade prints a warnin
 
 _INSTALLED = (
     "On a cluster that Regrow did not make, the functions are ServiceAccounts. `regrow heal` gives "
-    "`remediate` the rights of `regrow:remediators`. `regrow secure-joins` adds `mint` and "
-    "`approve`. Each account has the rights above, and these:"
+    "`remediate` the permissions of `regrow:remediators`. `regrow secure-joins` adds `mint` and "
+    "`approve`. Each account has the permissions above, and these:"
 )
 
 Statement = dict[str, Any]

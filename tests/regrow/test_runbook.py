@@ -59,7 +59,7 @@ def test_each_file_that_a_message_names_is_shown():
     assert {"docs/images.md", "infra/cluster/example.toml"} <= paths
     for path in paths:
         assert runbook(path).stdout.rstrip() == (CHECKOUT / path).read_text().rstrip()
-    assert "## The limits" in runbook("docs/monitoring.md#Sweeps").stdout
+    assert "## The thresholds" in runbook("docs/monitoring.md#Sweeps").stdout
     assert runbook("docs/../README.md").exit_code == 1
 
 

@@ -64,9 +64,7 @@ ROWS = {
     ),
     "hook": Row("the last pod is gone: the lifecycle hook is completed", (Limit(0.5),)),
     "taint": Row("EC2 says `terminated`: the Node is tainted", (Limit(2),), judged="max"),
-    "cold-start": Row(
-        "a cold start of `remediate`: processor time", (Limit(0.6, Contender.COMMIT),)
-    ),
+    "cold-start": Row("a cold start of `remediate`: CPU time", (Limit(0.6, Contender.COMMIT),)),
     "first-sweep": Row("the first sweep of 5,000 Nodes: share of its timeout", (Limit(50),), "%"),
     "first-sweep-memory": Row(
         "the first sweep of 5,000 Nodes: memory", (Limit(256),), "MiB", judged="max"

@@ -113,7 +113,7 @@ SCENES = {
     "sweep-churn": Scene(
         "the same, if machines live one day", "sweep", _SCHEDULE, _SWEPT, has_churn=True
     ),
-    "sweep-zone": Scene("the same, in a dark zone", "sweep", _SCHEDULE, _SWEPT, 60, True),
+    "sweep-zone": Scene("the same, in a zone outage", "sweep", _SCHEDULE, _SWEPT, 60, True),
     "sweep-conditions": Scene(
         "the same, if all Nodes drift, and 250 start no pods",
         "sweep",
@@ -141,7 +141,7 @@ SCENES = {
     "waiting": Scene(
         "a pass waits for its replacement", "remediate", _PASS, _NODES, ended=(SUBJECT,)
     ),
-    "check-zone": Scene("a check finds a dark zone", "remediate", _CHECK, _SENT, 20, True),
+    "check-zone": Scene("a check finds a zone outage", "remediate", _CHECK, _SENT, 20, True),
     "check-zone-silent": Scene(
         "the same, after the Leases are silent", "remediate", _CHECK, _SENT, 30, True
     ),
