@@ -32,7 +32,7 @@ class Autoscaler:
             return
         self._next_scan = world.now + _SCAN_INTERVAL
         groups = [one for one in self.cluster.worker_groups() if one.name != self.cluster.pool]
-        pending = sum(pod.is_replica for pod in self.cluster.workloads.pending())
+        pending = self.cluster.workloads.room_wanted()
         growing = [group for group in groups if group.desired < group.max_size]
         if growing and pending > ROOM * sum(map(self._upcoming, groups)):
             world.groups[growing[0].name] = replace(growing[0], desired=growing[0].desired + 1)

@@ -85,6 +85,13 @@ class Workloads:
     def pending(self) -> list[Pod]:
         return [pod for pod, where in self.world.pods.items() if where == NO_NODE]
 
+    def room_wanted(self) -> int:
+        """Return for how many pods new workers are needed. A database without a disk needs one."""
+        pending = self.pending()
+        databases = [] if self.in_pool else [pod.name for pod in pending if not pod.is_replica]
+        without_disk = [one for one in databases if not (self.volumes[one] or one in self.disks)]
+        return sum(pod.is_replica for pod in pending) + ROOM * len(without_disk)
+
     def update_budget(self) -> None:
         world = self.world
         ready = {pod.name for pod in world.pods if pod.is_replica and pod.ready}
