@@ -292,7 +292,7 @@ class _WithAbbreviations(click.Command):
 @click.option(
     "--limits",
     type=click.Path(path_type=Path),
-    help="A JSON file with all limits that differ from their defaults.",
+    help="A JSON file with all alarm thresholds that differ from their defaults.",
 )
 @click.option(
     "--project-dir",
@@ -324,8 +324,8 @@ def deploy(
 ) -> None:
     """Install this version of the functions for the cluster NAME, or remove them.
 
-    Without options, the network, the receivers of alerts, the settings and the limits stay as they
-    are. An option replaces all deployed values of its kind. The plan names each of them.
+    Without options, the network, the alert receivers, the settings and the alarm thresholds stay
+    as they are. An option replaces all deployed values of its kind. The plan names each of them.
     """
     from regrow.aws.account_rules import AccountRules
     from regrow.deploy import deploying as functions

@@ -65,7 +65,7 @@ def install(
     At first, Regrow only reads and reports. It cannot change your cluster or your machines.
     `regrow heal` lets it act on one group. `regrow uninstall` removes everything.
 
-    An update keeps the mode, the settings, the limits, the network, the receivers of alerts, the
+    An update keeps the mode, the settings, the thresholds, the network, the alert receivers, the
     KMS key, the boundary and the tags.
     """
     from regrow.existing import installing

@@ -33,7 +33,7 @@ def _complete(context: click.Context, _: click.Parameter, typed: str) -> list[st
 def settings(
     target: Target, words: tuple[str, ...], group: str | None, confirmation: Confirmation
 ) -> None:
-    """Show settings, limits of alarms and tags of groups, or change one of them.
+    """Show settings, alarm thresholds and group tags, or change one of them.
 
     A change shows the old and the new value, and asks. All other values and the code stay.
 
