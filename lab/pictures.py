@@ -1,11 +1,12 @@
-"""`python -m lab.pictures`: make the pictures of the README.
+"""Make the pictures of the README and the manual from real runs.
 
-A local cluster loses a worker for them. Regrow is paused, so that the commands still show the
-trouble while the pictures are made. The picture of the drill's page needs Chromium.
+That of `status` needs root for a local cluster, and that of a drill's page needs Chromium.
 """
 
 from __future__ import annotations
 
+import argparse
+import os
 import re
 import shutil
 import subprocess
@@ -18,42 +19,63 @@ from rich.console import Console
 from rich.text import Text
 
 from lab import cluster as local_cluster
+from lab import versions
 from lab.cluster import Cluster
+from lab.drills.helpers.restore_setup import await_regular_snapshot
 from lab.drills.records import RECORDS
 from lab.paths import CHECKOUT, WorldError
 from lab.progress import Progress
+from lab.recording import recording
+from regrow.checks.alerts import Subscriber
 
 PICTURES = CHECKOUT / "docs" / "pictures"
-_WORLD = "pictures"
+_WORLD = "example"
 _WIDTH = 110
-_TROUBLE_WITHIN_S = 60.0
+_HEALTHY_WITHIN_S = 300.0
 
 
 def main() -> int:
-    """Start a cluster, terminate a worker, and write the three pictures to `PICTURES`."""
-    progress = Progress()
-    PICTURES.mkdir(exist_ok=True)
-    cluster = local_cluster.up(_WORLD, delays="instant", workers=3, progress=progress)
+    pictures = {"demo": _record_demo, "status": _draw_status, "drill": _photograph_drill}
+    parser = argparse.ArgumentParser(prog="python -m lab.pictures", description=__doc__)
+    parser.add_argument("--only", choices=pictures, help="make only this picture")
+    only = parser.parse_args().only
+    for name in [only] if only else pictures:
+        pictures[name]()
+    Progress().say(f"written: {PICTURES}")
+    return 0
+
+
+def _record_demo() -> None:
+    """Record `regrow demo` up to its verdict. The lines after that name files of this computer."""
+    lines, began = [(0.0, "$ regrow demo")], time.monotonic()
+    command = [sys.executable, "-u", "-m", "regrow", "demo"]
+    with subprocess.Popen(command, stdout=subprocess.PIPE, encoding="utf-8") as demo:
+        lines += [(time.monotonic() - began, line.rstrip()) for line in demo.stdout or ()]
+    if demo.returncode:
+        raise WorldError("The demo has failed. Run `regrow demo` to see why.")
+    verdict = next(index for index, (_, line) in enumerate(lines) if line.startswith("Healed"))
+    (PICTURES / "demo.svg").write_text(recording("regrow demo", lines[: verdict + 1]))
+
+
+def _draw_status() -> None:
+    """Draw a cluster that deserves no warning: a supported Kubernetes, backups and a receiver."""
+    os.environ[versions.VARIABLE] = versions.OFFERED[-1].minor
+    cluster = local_cluster.up(_WORLD, delays="instant", workers=3, progress=Progress())
     try:
-        pause = ["pause", "--for", "1h", "--reason", "network maintenance", "--yes"]
-        subprocess.run(
-            [sys.executable, "-m", "regrow", *pause], env=cluster.environment, check=True
-        )
-        workers = cluster.workers()["Instances"]
-        victim = workers[0]["InstanceId"]
-        cluster.client("ec2").terminate_instances(InstanceIds=[victim])
-        deadline = time.monotonic() + _TROUBLE_WITHIN_S
-        while "1 dead" not in (status := _run_regrow(cluster, "status")):
-            if time.monotonic() > deadline:
-                raise WorldError(f"`regrow status` did not show the terminated worker {victim}.")
-        explanation = _run_regrow(cluster, "explain", victim)
+        file = local_cluster.description_file(cluster).read_text()
+        local_cluster.create(cluster, f"back_up_authorities = true\n{file}", Progress())
+        await_regular_snapshot(cluster)
+        Subscriber(cluster.session, cluster.topic_arn(), region=cluster.session.region_name)
+        wait = [sys.executable, "-m", "regrow", "status", "--wait"]
+        subprocess.run(wait, env=cluster.environment, check=True, timeout=_HEALTHY_WITHIN_S)
+        status = _run_regrow(cluster, "status")
     finally:
         cluster.world.down()
     _draw("regrow status", status, PICTURES / "status.svg")
-    _draw(f"regrow explain {victim}", explanation, PICTURES / "explain.svg")
+
+
+def _photograph_drill() -> None:
     _take_screenshot(RECORDS / "worker.html", PICTURES / "drill.png")
-    progress.say(f"written: {PICTURES}")
-    return 0
 
 
 def _run_regrow(cluster: Cluster, *arguments: str) -> str:
