@@ -78,8 +78,7 @@ def test_tested_code_is_raised_recorded_built_and_tagged(tmp_path):
     run(*release)
     tagged = run("git", "rev-parse", f"v{NEXT}^{{commit}}")[:8]
     (wheel,) = (clone / "build/release").glob("*.whl")
-    assert wheel.name.startswith(f"regrow-{NEXT}+")
-    assert f".g{tagged}-" in wheel.name
+    assert wheel.name == f"regrow-{NEXT}-py3-none-any.whl"
     assert run(sys.executable, "-m", "regrow", "--version").startswith(f"regrow, version {NEXT}+")
     assert tagged in (clone / "lab/releases.py").read_text()
     assert (clone / "tests/released" / tagged / "stored.json").exists()
