@@ -1,6 +1,6 @@
 """Make the pictures of the README and the manual from real runs.
 
-That of `status` needs root for a local cluster, and that of a drill's page needs Chromium.
+The picture of `status` needs root for a local cluster. The screenshot of a drill needs Chromium.
 """
 
 from __future__ import annotations
@@ -35,7 +35,7 @@ _HEALTHY_WITHIN_S = 300.0
 
 
 def main() -> int:
-    pictures = {"demo": _record_demo, "status": _draw_status, "drill": _photograph_drill}
+    pictures = {"demo": _record_demo, "status": _draw_status, "drill": _screenshot_drill}
     parser = argparse.ArgumentParser(prog="python -m lab.pictures", description=__doc__)
     parser.add_argument("--only", choices=pictures, help="make only this picture")
     only = parser.parse_args().only
@@ -58,7 +58,7 @@ def _record_demo() -> None:
 
 
 def _draw_status() -> None:
-    """Draw a cluster that deserves no warning: a supported Kubernetes, backups and a receiver."""
+    """Draw `regrow status` for a cluster with a supported version, backups and alert receiver."""
     os.environ[versions.VARIABLE] = versions.OFFERED[-1].minor
     cluster = local_cluster.up(_WORLD, delays="instant", workers=3, progress=Progress())
     try:
@@ -74,7 +74,7 @@ def _draw_status() -> None:
     _draw("regrow status", status, PICTURES / "status.svg")
 
 
-def _photograph_drill() -> None:
+def _screenshot_drill() -> None:
     _take_screenshot(RECORDS / "worker.html", PICTURES / "drill.png")
 
 

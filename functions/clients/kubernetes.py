@@ -326,7 +326,7 @@ class KubernetesClient:
         """Cordon the Node and taint it as out of service, so that Kubernetes detaches volumes.
 
         A cordon or a taint that the Node has already is not marked as Regrow's. So `remove_marks`
-        leaves it in place.
+        leaves it in place. With `cordons=False`, this only adds the taint.
         """
         annotations = _cordon_annotation(node, at) if cordons else {}
         taints = list(node.taints)

@@ -206,7 +206,7 @@ def overdue_drain(renewal: Renewal, facts: RenewalFacts) -> Renewal | None:
             details = (
                 f"A terminating machine cannot return to service. Regrow keeps {machine} until "
                 f"{until:%F %T} UTC, because its lifecycle hook allows no more. Pods that are "
-                f"still there then are killed.\nTo see them, run: regrow explain {machine}"
+                f"still there are then killed.\nTo see them, run: regrow explain {machine}"
             )
             return renewal.failed(reason, facts.now, details)
     return None

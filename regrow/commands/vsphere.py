@@ -27,6 +27,7 @@ if TYPE_CHECKING:
 _PASSWORD = "VSPHERE_PASSWORD"  # noqa: S105
 _SLACK = "SLACK_WEBHOOK_URL"
 _LONGEST_PASSWORD = 1024
+_BAD_SERVER = "--server must be a host name or https://HOST[:PORT], without a user or a password."
 _FILE = click.Path(exists=True, dir_okay=False, path_type=Path)
 _now = functools.partial(datetime.now, UTC)
 
@@ -169,9 +170,6 @@ def _address(server: str) -> tuple[str, int]:
     except ValueError as error:
         raise click.UsageError(_BAD_SERVER) from error
     raise click.UsageError(_BAD_SERVER)
-
-
-_BAD_SERVER = "--server must be a host name or https://HOST[:PORT], without a user or a password."
 
 
 def _password(file: Path | None) -> str:

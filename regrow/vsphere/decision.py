@@ -81,7 +81,7 @@ class Decision:
 
 
 def decide(facts: Facts, at: datetime) -> Decision:
-    """Return what the Node needs now. The first pause or doubt that applies stops each action."""
+    """Return what the Node needs now. A pause of the Node stops every action."""
     if facts.kubelet.silent_for is None:
         decision = _for_answering(facts, at)
     else:

@@ -74,12 +74,14 @@ class Reports:
 
     def action(self, node: Node, decision: Decision, at: datetime) -> None:
         """Report the action that Regrow has taken."""
-        if decision.action is None or decision.action is Change.FORGET:
+        if decision.action in (None, Change.FORGET):
             return
         reason, _, done = _ACTIONS[decision.action]
         note = f"{decision.reason} Regrow {done}."
         self._states[node.name] = reason
-        self._tell(node, NodeEvent(reason, note, is_warning=decision.state != "Back"), at)
+        self._tell(
+            node, NodeEvent(reason, note, is_warning=decision.action is not Change.UNTAINT), at
+        )
 
     def failure(
         self, node: Node, decision: Decision, error: RegrowError | str, at: datetime
@@ -89,16 +91,15 @@ class Reports:
         self._once(node, f"failed to {words}", NodeEvent("ActionFailed", note, is_warning=True), at)
 
     def problem(self, subject: str, text: str) -> None:
-        """Report a problem that is not about one Node. An empty text says that it has ended."""
+        """Report a problem that is not about one Node. An empty `text` marks it as resolved."""
         before = self._problems.get(subject, "")
         self._problems[subject] = text
-        if text and text != before:
-            log.warning("%s", text)
-        elif before and not text:
-            log.info("The problem with %s has ended.", subject)
+        line = text or f"The problem with {subject} is resolved."
+        if text != before:
+            log.log(logging.WARNING if text else logging.INFO, "%s", line)
         # The text of a lasting failure may vary, so Slack gets only its beginning and its end.
         if bool(text) != bool(before) and subject not in ("Slack", "Node events"):
-            self._lines.append(text or f"The problem with {subject} has ended.")
+            self._lines.append(line)
 
     def keep_only(self, names: Collection[str]) -> None:
         """Forget the Nodes that have been deleted."""

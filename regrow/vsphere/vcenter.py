@@ -249,7 +249,8 @@ class VCenter:
                 "so check --server, and name its CA with --ca-file."
             )
         is_fault = isinstance(error, vmodl.MethodFault)
-        said = (error.msg or error._wsdlName) if is_fault else str(error)  # type: ignore[attr-defined]
+        fault: Any = error
+        said = (fault.msg or fault._wsdlName) if is_fault else str(error)
         said = excerpt(said.replace(self._password, "***").rstrip("."), 200)
         if is_fault:
             return RetryableError(f"{login} failed to {what}: {said}.")

@@ -11,6 +11,7 @@ import threading
 from contextlib import contextmanager
 from dataclasses import replace
 from datetime import UTC, datetime, timedelta
+from typing import Any
 
 from pyVim.connect import SmartConnect
 from pyVmomi import vim
@@ -202,10 +203,10 @@ class Rounds:
         assert config
         context = Context("", "", servers.server, config.clusters["local"], config.users["local"])
         login = Login(LOOPBACK, simulator.port, USER, lambda: self.password, self.cluster.tls)
-        kubernetes = _Watched(connect(context), self)
-        vcenter = _Watched(VCenter(login, lambda: self.now), self)
-        reports = Reports(kubernetes, "lab", slack_url)  # type: ignore[arg-type]
-        return Healer(kubernetes, vcenter, reports, mode, lambda: self.now)  # type: ignore[arg-type]
+        kubernetes: Any = _Watched(connect(context), self)
+        vcenter: Any = _Watched(VCenter(login, lambda: self.now), self)
+        reports = Reports(kubernetes, "lab", slack_url)
+        return Healer(kubernetes, vcenter, reports, mode, lambda: self.now)
 
     def play(self, seconds, *healers):
         for _ in range(seconds // 30):
