@@ -156,7 +156,7 @@ def certificate_in_use(instance: InstanceId, node_name: str) -> AlertMessage:
     subject = f"{instance} is terminated, but its certificate is in use"
     text = (
         f"The kubelet's private key of {instance} may have been stolen. Someone used it to create "
-        "the Node again after the instance had ended. Regrow deletes the Node each time, but "
+        "the Node again after the instance was gone. Regrow deletes the Node each time, but "
         "Kubernetes cannot revoke the certificate. Let only your machines reach port 6443 of the "
         f"API server. If you have enabled an audit log, search it for system:node:{node_name} to "
         "find the source address."

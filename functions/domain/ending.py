@@ -28,7 +28,7 @@ class Hold(Enum):
 
     NOT_AT_ALL = "not at all"
     UNTIL_HOOK_ENDS = "until its terminate hook ends"
-    RETAINED = "until Regrow or the operator ends it"
+    RETAINED = "until Regrow or the operator terminates it"
 
     @classmethod
     def of(cls, group: Group, hooks: Iterable[LifecycleHook], policy: Policy) -> Hold:

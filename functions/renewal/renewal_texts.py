@@ -80,7 +80,7 @@ def renewal_stalled(renewal: Renewal, *, may_drain_first: bool) -> AlertMessage:
     )
     text = (
         f"The renewal of {group} has replaced no machine since {renewal.waits_since:%F %T} UTC: "
-        f"{sentence(renewal.reason)}Regrow goes on when that changes, and gives up after a week.\n"
+        f"{sentence(renewal.reason)}Regrow keeps waiting, and gives up after a week.\n"
         f"{switch if may_drain_first else ''}"
         f"To end it now, run: {command_line('regrow', 'renew', group, '--stop')}"
     )

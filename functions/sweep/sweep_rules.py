@@ -320,7 +320,7 @@ def _needs_pass(
     if stopped_in_standby and facts.observed_at.minute % 10 == 0:
         return "it was stopped in standby, and may still have pods"
     if verdict.kind is VerdictKind.UNMANAGED and has_node and facts.terminated:
-        return "it has ended, but there is still a Node for it"
+        return "it is terminated, but there is still a Node for it"
     if verdict.has_conflicting_data:
         return f"the facts about it contradict each other: {verdict.reason}"
     is_drained = verdict.kind is VerdictKind.LEAVING and facts.draining_since is not None

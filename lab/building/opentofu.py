@@ -67,7 +67,9 @@ class OpenTofu:
         )
         if done.returncode:
             output = (done.stdout + done.stderr)[-6000:]
-            raise WorldError(f"`tofu {' '.join(arguments)}` ended with {done.returncode}: {output}")
+            raise WorldError(
+                f"`tofu {' '.join(arguments)}` exited with status {done.returncode}: {output}"
+            )
         return done.stdout
 
     def configure(self, source: str, **variables: object) -> None:

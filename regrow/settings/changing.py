@@ -198,7 +198,7 @@ def _tag_errors(key: str, value: str, group: Group) -> list[str]:
     pauses = invalid_pauses([tagged], (), {}, now)
     ended = [one.until for one in pauses_from_tags([tagged], (), now) if one.until <= now]
     return [
-        *(f"{key}: this pause has ended at {until:%F %T} UTC" for until in ended),
+        *(f"{key}: this pause expired at {until:%F %T} UTC" for until in ended),
         *repair_policy_of(tagged, RepairPolicy()).errors,
         *rule_errors(tagged.tags),
         *local_volumes_errors(tagged.tags),

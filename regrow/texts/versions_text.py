@@ -53,5 +53,5 @@ def _support(version: str, at: str) -> str:
     if end is None:
         return "Regrow does not know when its support ends"
     if end < datetime.fromisoformat(at).date():
-        return f"its support has ended on {end}, so it gets no security fixes"
+        return f"its support ended on {end}, so it gets no security fixes"
     return f"supported until {end}"

@@ -117,9 +117,9 @@ def interrupt_a_spot_worker(scene: Scene) -> None:
         _interrupt(scene, before.victim, template)
         _await_replacement(scene, before)
         at = scene.timeline.milestones.get
-        scene.must("EC2's event says that it has ended", lambda: at("terminated"))
+        scene.must("EC2's event says that it is terminated", lambda: at("terminated"))
         scene.findings.extend(judge_evictions(watcher.lost, len(before.pods), watcher.least_ready))
-        promise = "it was drained before EC2 ended it"
+        promise = "it was drained before EC2 terminated it"
         scene.findings.append(
             in_order(promise, at("drained"), at("terminated"), first_seen_late_s=WATCHED_LATE_S)
         )

@@ -43,7 +43,7 @@ def test_the_status_shows_the_age_and_stays_healthy(functions, days):
 @pytest.mark.parametrize(
     ("version", "words"),
     [
-        ("v1.34.3", "its support has ended on 2026-10-27"),
+        ("v1.34.3", "its support ended on 2026-10-27"),
         ("v1.36.3", "supported until 2027-06-28"),
         ("v1.34.3-eks-4096722", "does not know"),
         ("v1.99.0", "does not know"),

@@ -154,7 +154,7 @@ def _revoke_token(verdict: Verdict, facts: Facts) -> tuple[Step, ...]:
     """
     has_lasting_record = any(join.keep_until is None for join in facts.join_records)
     if has_open_join(facts) or (verdict.terminated and has_lasting_record):
-        reason = "it has ended, so its token and bundle are deleted"
+        reason = "it is stopped or terminated, so its token and bundle are deleted"
         return (RevokeJoinToken(facts.instance_id, reason),)
     return ()
 

@@ -23,7 +23,7 @@ class ProgramError(NodeError):
     """A program has itself reported a failure. It was neither missing nor killed."""
 
     def __init__(self, name: str, exit_code: int, output: str) -> None:
-        super().__init__(f"{name} ended with {exit_code}: {output[-2000:]}")
+        super().__init__(f"{name} exited with status {exit_code}: {output[-2000:]}")
         self.exit_code = exit_code
         self.output = output
         lines = output.splitlines() or [""]

@@ -389,9 +389,9 @@ def run(
         output = done.stderr.strip() or done.stdout.strip()
         if done.returncode < 0:
             signal = -done.returncode
-            raise UnfinishedError(f"{name} was ended by signal {signal}: {output[-2000:]}")
+            raise UnfinishedError(f"{name} was killed by signal {signal}: {output[-2000:]}")
         if lack := NO_ROOM.search(output):
-            raise UnfinishedError(f"{name} ended with {done.returncode}: {lack[0][-500:]}")
+            raise UnfinishedError(f"{name} exited with status {done.returncode}: {lack[0][-500:]}")
         raise ProgramError(name, done.returncode, output)
     return done.stdout
 
@@ -434,7 +434,7 @@ def run_loudly(command: list[str], *, timeout_s: float) -> None:
     name = " ".join(command[:2])
     if timed_out:
         raise NodeError(f"{name} did not end within {timeout_s:.0f} s")
-    raise NodeError(f"{name} ended with {process.returncode}; its output is above")
+    raise NodeError(f"{name} exited with status {process.returncode}; its output is above")
 
 
 def replace_file(path: Path, content: str | bytes, mode: int = 0o644) -> None:

@@ -40,7 +40,7 @@ class EndedError(Exception):
     """The scratch etcd has ended. This is no NodeError, so that nothing waits for it."""
 
     def __init__(self, exit_code: int) -> None:
-        super().__init__(f"the scratch etcd has ended with {exit_code}")
+        super().__init__(f"the scratch etcd exited with status {exit_code}")
         self.was_killed = exit_code < 0
 
 

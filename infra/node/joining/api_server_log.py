@@ -25,7 +25,7 @@ def last_error(folder: Path = POD_LOGS) -> str:
             lines = ended.read_text(errors="replace").splitlines()
             # A line begins with its time, its stream and a flag.
             texts = [line.split(" ", 3)[-1].strip() for line in lines if " stderr " in line]
-            return f"the API server has ended: {' '.join(list(filter(None, texts))[-2:])[-700:]}"
+            return f"the API server has exited: {' '.join(list(filter(None, texts))[-2:])[-700:]}"
     return ""
 
 

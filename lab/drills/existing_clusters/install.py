@@ -67,7 +67,7 @@ class ExistingDrill:
         reports_problem = arguments[0] == "status" and done.returncode == 1
         if done.returncode and not (reports_problem or may_fail):
             error = done.stderr.strip()
-            raise WorldError(f"`{command}` ended with {done.returncode}: {error}")
+            raise WorldError(f"`{command}` exited with status {done.returncode}: {error}")
         took_s = time.monotonic() - started
         self.timeline.note(f"{command}: {took_s:.1f} s")
         return done.stdout + done.stderr
@@ -118,7 +118,7 @@ class ExistingDrill:
         if is_killed:
             return None
         if code:
-            raise WorldError(f"`{command}` ended with {code}:\n{output}")
+            raise WorldError(f"`{command}` exited with status {code}:\n{output}")
         return output
 
     def check(self, promise: str, holds: Callable[[], bool]) -> None:

@@ -43,7 +43,7 @@ class Operator:
         script = ["bash", "-eo", "pipefail", "-c", regrow + _OPENSSL + block]
         code, output = follow(script, environment, within_s=300)
         if code:
-            raise WorldError(f"A step of the run-book has ended with {code}: {output}")
+            raise WorldError(f"A step of the runbook exited with status {code}: {output}")
         return output
 
     def on_machine(self, machine: str, block: str, pasted: str = "") -> str:

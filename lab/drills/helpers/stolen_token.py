@@ -44,7 +44,7 @@ def run_in(cluster: Cluster, machine: str, *argv: str) -> str:
     done = subprocess.run(command, capture_output=True, text=True, check=False)
     if done.returncode:
         error = done.stderr.strip()
-        raise WorldError(f"{argv[0]} in {machine} ended with {done.returncode}: {error}")
+        raise WorldError(f"{argv[0]} in {machine} exited with status {done.returncode}: {error}")
     return done.stdout
 
 

@@ -144,7 +144,7 @@ def type_command(
 
     code, output = follow(["regrow", *arguments], environment, show, folder=environment["HOME"])
     if code != exit_code:
-        raise WorldError(f"`{typed}` ended with {code}.")
+        raise WorldError(f"`{typed}` exited with status {code}.")
     return output
 
 

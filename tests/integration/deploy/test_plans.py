@@ -400,7 +400,7 @@ def test_settings_refuses_an_unknown_mode_and_a_pause_that_has_ended(owner):
     assert "it must be" in run("settings set REGROW_MODE off -c mine --dry-run", 1).stderr
     run("settings set REGROW_MODE heal -c mine --dry-run")
     pause = "settings set regrow:pause-until {:%FT%TZ} --group regrow-mine-worker -c mine --dry-run"
-    assert "this pause has ended" in run(pause.format(later - timedelta(hours=2)), 1).stderr
+    assert "this pause expired" in run(pause.format(later - timedelta(hours=2)), 1).stderr
     run(pause.format(later))
 
 

@@ -260,11 +260,11 @@ def test_after_a_failed_join_the_bundle_is_read_again(
                 api.publish(
                     machine.bundle_parameter, bundle_for(machine, token=renewed), overwrite=True
                 )
-                raise NodeError("kubeadm join ended with 1; its output is above")
+                raise NodeError("kubeadm join exited with status 1; its output is above")
 
         def reset(self, _: Machine) -> None:
             type(self).resets += 1
-            raise NodeError("kubeadm reset ended with 1")
+            raise NodeError("kubeadm reset exited with status 1")
 
     kubeadm, pauses = (
         OldTokenIsRefused(certificate=tmp_path / "kubelet-client-current.pem"),
@@ -276,7 +276,7 @@ def test_after_a_failed_join_the_bundle_is_read_again(
     # The bundle is deleted, so that nothing on the machine can read it again.
     assert api.parameter(machine.bundle_parameter) is None
     said = capsys.readouterr().out
-    assert "not joined: kubeadm join ended with 1" in said
+    assert "not joined: kubeadm join exited with status 1" in said
     assert TOKEN not in said
     assert renewed not in said
 
@@ -299,7 +299,7 @@ def test_a_failed_join_is_not_reset_if_the_kubelet_has_a_certificate(
     class FailsLate(Kubeadm):
         def join(self, _: Machine, bundle: Bundle) -> None:
             self.certificate.touch()
-            raise NodeError("kubeadm join ended with 1; its output is above")
+            raise NodeError("kubeadm join exited with status 1; its output is above")
 
         def reset(self, _: Machine) -> None:
             raise AssertionError("it is taken down")

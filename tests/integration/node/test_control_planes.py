@@ -228,7 +228,7 @@ class Tried(ControlPlaneKubeadm):
         self.tries.append((bundle.token, key))
         if key != self.takes:
             self.dies()
-            raise NodeError("kubeadm join ended with 1; its output is above")
+            raise NodeError("kubeadm join exited with status 1; its output is above")
         self.joined.touch()
 
     def reset(self, machine: Machine) -> None:

@@ -115,7 +115,7 @@ def test_a_container_runtime_that_never_starts_is_an_error_that_names_it(tmp_pat
 
 
 def test_a_failed_program_is_reported_with_the_end_of_its_output() -> None:
-    with pytest.raises(NodeError, match="ended with 3: no disk"):
+    with pytest.raises(NodeError, match="exited with status 3: no disk"):
         run(["sh", "-c", "echo no disk >&2; exit 3"], timeout_s=10)
 
 
@@ -136,7 +136,7 @@ def test_the_output_of_a_long_program_is_shown(capfd: pytest.CaptureFixture[str]
 def test_a_failed_long_program_is_reported_with_its_exit_code(
     capfd: pytest.CaptureFixture[str],
 ) -> None:
-    with pytest.raises(NodeError, match="sh -c ended with 3"):
+    with pytest.raises(NodeError, match="sh -c exited with status 3"):
         run_loudly(["sh", "-c", "echo no disk; exit 3"], timeout_s=10)
     assert capfd.readouterr().out == "no disk\n"
 

@@ -14,7 +14,7 @@ from infra.node.joining.options import apply
 def test_a_script_is_repeated_until_it_succeeds_and_never_again(tmp_path):
     script = f"cd {tmp_path}\ncat etc/regrow/files/mark >> runs\n[ -e allowed ]\ntrue\n"
     options = Options(files={"mark": "x"}, before_join=script)
-    with pytest.raises(NodeError, match="before-join ended with 1"):
+    with pytest.raises(NodeError, match="before-join exited with status 1"):
         apply(options, tmp_path)
     (tmp_path / "allowed").touch()
     apply(options, tmp_path)

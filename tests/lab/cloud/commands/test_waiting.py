@@ -25,7 +25,7 @@ from tests.regrow.installed import failure, invoked
 
 __all__ = ["aws", "functions", "login"]
 CONTROL_PLANES, WORKERS = "regrow-prod-control-plane", "regrow-prod-worker"
-FAILED = "[  9.00] regrow: failed: kubeadm join ended with 1\r\n"
+FAILED = "[  9.00] regrow: failed: kubeadm join exited with status 1\r\n"
 
 
 @pytest.fixture
@@ -189,7 +189,7 @@ def test_a_failed_boot_shows_its_log_without_secrets_or_control_characters(clust
         cluster.wait(lambda: cluster.console(log))
     text = raised.value.message
     assert text.startswith(f"{cluster.worker} has failed to boot.")
-    assert "regrow: failed: kubeadm join ended with 1\n" in text
+    assert "regrow: failed: kubeadm join exited with status 1\n" in text
     assert "\\x1b[2Jkubeadm join --token [removed]" in text
     assert not [secret for secret in secrets if secret in text]
     assert cluster.now_s == 60
