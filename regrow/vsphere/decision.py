@@ -14,7 +14,7 @@ from functions.domain.leases import CHECK_EVERY
 from functions.domain.pause_settings import annotation_setting
 from functions.domain.planned_reboots import PLANNED_WORK_ENDS_WITHIN, is_in_maintenance
 from functions.domain.repair_policy import FORGET_ATTEMPTS_AFTER, RepairAction, RepairPolicy
-from functions.domain.resources import FENCED_ANNOTATION, PAUSE_ANNOTATION, Node
+from functions.domain.resources import FENCED_ANNOTATION, Node
 from regrow.vsphere.facts import (
     VCENTER_UNREADABLE,
     EventKind,
@@ -93,9 +93,9 @@ def decide(facts: Facts, at: datetime) -> Decision:
 
 def _pause(node: Node, at: datetime) -> str:
     """Return why the Node is paused. An invalid value pauses too, as there is no other pause."""
-    setting = annotation_setting("It", node, at)
+    setting = annotation_setting(node.name, node, at)
     if setting and setting.error:
-        return f"It is paused by its invalid annotation {PAUSE_ANNOTATION}: {setting.error}"
+        return f"{node.name} is paused by its invalid {setting.source}: {setting.error}"
     return str(setting.pause) if setting and setting.pause and at < setting.pause.until else ""
 
 

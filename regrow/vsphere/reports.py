@@ -6,6 +6,7 @@ import logging
 from collections import deque
 from collections.abc import Collection
 from datetime import datetime, timedelta
+from typing import NamedTuple
 
 from functions.clients import webhook
 from functions.clients.kubernetes import KubernetesClient
@@ -18,18 +19,26 @@ from regrow.vsphere.record import Repair
 
 log = logging.getLogger(__name__)
 
-# Each action has the reason of its event, its words, and the words for when it is done.
-_ACTIONS = {
-    Change.TAINT: (
+
+class _Words(NamedTuple):
+    """The reason of an action's event, and the action after "Regrow will" and after "Regrow"."""
+
+    event: str
+    to_do: str
+    done: str
+
+
+# Change.FORGET is only reported if it fails.
+_ACTIONS: dict[Change | Repair | None, _Words] = {
+    Change.TAINT: _Words(
         "TaintedOutOfService",
         "taint the Node out of service, so that its pods move",
         "has tainted the Node out of service, so that its pods move",
     ),
-    Change.UNTAINT: ("TaintRemoved", "remove its taint", "has removed its taint"),
-    Change.FORGET: ("", "forget the earlier repairs", ""),
-    Repair.POWER_ON: ("PoweringOn", "power the VM on", "is powering the VM on"),
-    Repair.REBOOT_GUEST: ("RebootingGuest", "reboot the guest", "is rebooting the guest"),
-    Repair.RESET: ("Resetting", "reset the VM", "is resetting the VM"),
+    Change.UNTAINT: _Words("TaintRemoved", "remove its taint", "has removed its taint"),
+    Repair.POWER_ON: _Words("PoweringOn", "power the VM on", "is powering the VM on"),
+    Repair.REBOOT_GUEST: _Words("RebootingGuest", "reboot the guest", "is rebooting the guest"),
+    Repair.RESET: _Words("Resetting", "reset the VM", "is resetting the VM"),
 }
 _EVENTS_A_ROUND = 50
 _SLACK_LINES = 20
@@ -39,10 +48,9 @@ _SAME_WAIT = timedelta(seconds=30)
 
 def next_step(decision: Decision) -> str:
     """Return the reason, with the action that is due and the option that allows it."""
-    if decision.action in (None, Change.FORGET):
-        return decision.reason
-    words = _ACTIONS[decision.action][1]
-    return f"{decision.reason} With {decision.needs.option}, Regrow will {words}."
+    if words := _ACTIONS.get(decision.action):
+        return f"{decision.reason} With {decision.needs.option}, Regrow will {words.to_do}."
+    return decision.reason
 
 
 class Reports:
@@ -74,21 +82,19 @@ class Reports:
 
     def action(self, node: Node, decision: Decision, at: datetime) -> None:
         """Report the action that Regrow has taken."""
-        if decision.action in (None, Change.FORGET):
-            return
-        reason, _, done = _ACTIONS[decision.action]
-        note = f"{decision.reason} Regrow {done}."
-        self._states[node.name] = reason
-        self._tell(
-            node, NodeEvent(reason, note, is_warning=decision.action is not Change.UNTAINT), at
-        )
+        if words := _ACTIONS.get(decision.action):
+            note = f"{decision.reason} Regrow {words.done}."
+            is_warning = decision.action is not Change.UNTAINT
+            self._states[node.name] = words.event
+            self._tell(node, NodeEvent(words.event, note, is_warning=is_warning), at)
 
     def failure(
         self, node: Node, decision: Decision, error: RegrowError | str, at: datetime
     ) -> None:
-        words = _ACTIONS[decision.action][1] if decision.action else "act"
-        note = f"{decision.reason} Regrow could not {words}. {error}"
-        self._once(node, f"failed to {words}", NodeEvent("ActionFailed", note, is_warning=True), at)
+        words = _ACTIONS.get(decision.action)
+        to_do = words.to_do if words else "update the Node"
+        note = f"{decision.reason} Regrow could not {to_do}. {error}"
+        self._once(node, f"failed to {to_do}", NodeEvent("ActionFailed", note, is_warning=True), at)
 
     def problem(self, subject: str, text: str) -> None:
         """Report a problem that is not about one Node. An empty `text` marks it as resolved."""
