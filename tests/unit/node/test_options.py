@@ -25,7 +25,7 @@ def test_a_script_is_repeated_until_it_succeeds_and_never_again(tmp_path):
 def test_a_failed_boot_quotes_an_api_server_only_if_that_has_ended(tmp_path):
     logs = tmp_path / "kube-system_kube-apiserver-i-1_ab/kube-apiserver"
     logs.mkdir(parents=True)
-    for restarts, expected in ((9, "^timed out$"), (10, "ended: Error: unknown flag: --9$")):
+    for restarts, expected in ((9, "^timed out$"), (10, "exited: Error: unknown flag: --9$")):
         (logs / f"{restarts}.log").write_text(f"T stderr F Error: unknown flag: --{restarts}\n")
         with pytest.raises(NodeError, match=expected), reporting_errors(tmp_path):
             raise NodeError("timed out")
