@@ -32,18 +32,13 @@ from regrow.checks.observer import in_order, within
 from regrow.checks.witness import SeenNode
 from regrow.checks.writer import LONGEST_GAP_S, Writer, judge_writes
 
-MEMBER_REMOVED_WITHIN_S = 25.0
-"""The time limit from the instance's termination to the removal of its etcd member.
+MEMBER_REMOVED_WITHIN_S = 15.0
+"""The time limit from the machine's end to the removal of its etcd member."""
 
-The removal usually takes 12 s. An election of etcd adds to that, and so does each request that the
-load balancer sends to the dead machine. `python -m bench --control-plane` measures the time.
-"""
-
-REPLACED_WITHIN_S = {"instant": 120.0, "aws": 240.0, "slow": 420.0}
+REPLACED_WITHIN_S = {"instant": 90.0, "aws": 240.0, "slow": 420.0}
 """The time limits from the kill until the replacement's etcd member votes and its Node is Ready.
 
-With AWS's delays, the replacement is launched a minute later. On a busy host, its API server starts
-late. Its kubelet then backs off for up to half a minute before it asks for its certificate again.
+With AWS's delays, the replacement is launched a minute later.
 """
 
 
