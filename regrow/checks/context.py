@@ -14,6 +14,7 @@ from regrow.checks.timeline import Timeline
 from regrow.checks.witness import Witness
 
 _CHECK_EVERY_S = 0.2
+_LONGEST_BACKOFF_S = 1.0
 _JOIN_PROMISES = {
     "hook": "the new machine was held by its launch hook",
     "minted": "it got a token of its own",
@@ -67,12 +68,15 @@ class Observation:
         """
         deadline = time.monotonic() + within_s
         while True:
+            began_s = time.monotonic()
             self.news.read()
             findings = judge_all()
             all_kept = all(finding.kept for finding in findings)
             if all_kept or time.monotonic() > deadline:
                 return findings
-            time.sleep(every_s)
+            # Slow checks back off. They would otherwise take the CPU from a local cluster.
+            backoff_s = min(_LONGEST_BACKOFF_S, 10 * (time.monotonic() - began_s))
+            time.sleep(max(every_s, backoff_s))
 
     def expect(self, promise: str, holds: Callable[[], bool], *, within_s: float) -> Finding:
         """Wait until `holds` returns True, and return a finding that says how long it took.
