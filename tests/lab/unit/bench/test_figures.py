@@ -28,7 +28,7 @@ CONTROL_PLANE_MILESTONES = {
     "its etcd member is removed": "median/event_to_member_removed_s",
     "the replacement votes": "median/killed_to_voting_s",
     "the new control plane is Ready": "median/killed_to_ready_s",
-    "longest time without a write to etcd": "longest_write_gap_s",
+    "longest time without a successful write": "longest_write_gap_s",
 }
 ON_PAGE_OF_FIGURES = [
     *(f"| {row} | <aws/drills/median_s/{key}> |" for row, key in MILESTONES.items()),
