@@ -76,9 +76,9 @@ def founders(cluster: Cluster) -> list[str]:
     """Return the machines that were allowed to create the cluster, in order."""
     path = f"/regrow/{cluster.name}/founder"
     found = cluster.client("ssm").get_parameters_by_path(Path=path)["Parameters"]
-    return [
-        one["Value"] for one in sorted(found, key=lambda one: int(one["Name"].rpartition("/")[2]))
-    ]
+    by_name = {one["Name"].rpartition("/")[2]: one["Value"] for one in found}
+    # The path also holds the cluster's CA.
+    return [by_name[number] for number in sorted(filter(str.isdigit, by_name), key=int)]
 
 
 def voters(cluster: Cluster, asked: str) -> list[str]:
