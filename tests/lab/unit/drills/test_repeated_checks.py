@@ -2,6 +2,7 @@
 
 import time
 from types import SimpleNamespace
+from typing import Any
 
 from regrow.checks.context import Observation
 from regrow.checks.findings import Finding
@@ -9,14 +10,15 @@ from regrow.checks.findings import Finding
 
 def repeat_a_slow_check(*, passes_at, within_s):
     """Return how often a check of 20 ms was made, and whether it passed in the end."""
-    calls = []
+    calls: list[Finding] = []
 
     def check():
         time.sleep(0.02)
         calls.append(Finding("it heals", len(calls) + 1 == passes_at, ""))
         return (calls[-1],)
 
-    drill = Observation(None, None, None, SimpleNamespace(read=lambda: None), None, print)
+    idle: Any = SimpleNamespace(read=lambda: None)
+    drill = Observation(idle, idle, idle, idle, idle, print)
     (last,) = drill.until(check, within_s=within_s, every_s=0.001)
     return len(calls), last.kept
 
