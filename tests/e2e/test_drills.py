@@ -8,6 +8,9 @@ from __future__ import annotations
 
 import pytest
 
+from lab.cluster import wait_for
+from lab.drills.helpers.actions import change_template
+from lab.drills.helpers.many_nodes import instances
 from lab.drills.helpers.setup import spot_members
 from lab.drills.joins.never_joins import JOIN_DEADLINE_S
 from tests.e2e.drilling import COMES, DIES, assert_in_order, drill
@@ -232,7 +235,28 @@ def test_launches_that_never_join_are_given_up_until_the_fault_is_corrected(scen
 @pytest.mark.before_release
 @pytest.mark.deploys_released
 def test_an_upgrade_and_a_rollback_finish_what_the_other_version_began(scene):
+    # The runbook of a downgrade asks for this, and an earlier test may have left an incident open.
+    wait_for("the end of the pager's incidents", lambda: close_incidents(scene), every_s=1)
+    # A stack update selects the latest launch template version, which an earlier test has broken.
+    (worker,) = instances(scene.cluster, scene.workers()[:1])
+    change_template(scene.cluster, {"ImageId": worker["ImageId"]})
     drill(scene, "upgrade")
+
+
+def close_incidents(scene: Scene) -> bool:
+    """Let a sweep close the pager's incidents without their wait. Return whether none is open."""
+
+    def flags(prefix):
+        return [
+            one["sk"] for one in scene.cluster.query("said") if one["sk"]["S"].startswith(prefix)
+        ]
+
+    for flag in flags("incident-seen#"):
+        scene.client("dynamodb").delete_item(
+            TableName=f"regrow-{scene.cluster.name}", Key={"pk": {"S": "said"}, "sk": flag}
+        )
+    scene.sweep()
+    return not flags("incident#")
 
 
 @pytest.mark.before_release
