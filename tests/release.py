@@ -18,7 +18,7 @@ from tempfile import TemporaryDirectory
 from lab.releases import RELEASES
 from regrow.basics.version import RELEASE, is_older, release_subject
 from tests.parts import EVERY_PART, command_for, without_a_pass
-from tests.passes import PASSED, Code, pass_for_release
+from tests.passes import PASSED, Code, Pass, pass_for_release
 from tests.suites import CHECKOUT, Part
 
 UNRELEASED = "\n## Unreleased\n"
@@ -48,8 +48,19 @@ def tag_message(version: str) -> str:
     """Return the tag's text, which says on which commit each part has passed."""
     code = Code({})
     passes = filter(None, (pass_for_release(part, code) for part in EVERY_PART))
-    lines = [f"{one.commit:9} {one.at[:10]} {one.part}" for one in passes]
+    history = _git(CHECKOUT, "rev-list", "HEAD").split()
+    lines = [pass_line(one, history) for one in passes]
     return "\n".join([f"Regrow {version}", "", "The tests passed on these commits:", *lines])
+
+
+def pass_line(passed: Pass, history: Sequence[str]) -> str:
+    """Return the tag's line for a pass, with a remark if readers cannot find its commit.
+
+    A pass is tied to the contents of files, so it outlives an amend or a rebase of its commit.
+    """
+    is_known = any(commit.startswith(passed.commit.rstrip("+")) for commit in history)
+    remark = "" if is_known else " (commit not in this history)"
+    return f"{passed.commit:9} {passed.at[:10]} {passed.part}{remark}"
 
 
 def release(version: str, copy: Path) -> None:

@@ -9,7 +9,8 @@ from typing import Any
 import pytest
 
 from regrow.basics.version import RELEASE
-from tests.release import UNRELEASED, obstacles
+from tests.passes import Pass
+from tests.release import UNRELEASED, obstacles, pass_line
 from tests.suites import CHECKOUT, PARTS
 
 NEXT = "999.0.0"
@@ -45,6 +46,14 @@ def test_each_obstacle_of_a_release_is_named(wrong, said):
     assert obstacles(**READY) == []
     (found,) = obstacles(**READY | wrong)
     assert said in found
+
+
+@pytest.mark.parametrize("commit", ["abcd1234", "abcd1234+"])
+def test_the_tag_marks_a_pass_whose_commit_was_amended(commit):
+    passed = Pass("2030-01-02T03:04:05+00:00", "e2e", commit, 1, "key", "release key")
+    line = f"{commit:9} 2030-01-02 e2e"
+    assert pass_line(passed, ["0" * 40, "abcd1234" * 5]) == line
+    assert pass_line(passed, ["0" * 40]) == f"{line} (commit not in this history)"
 
 
 @pytest.mark.before_release
@@ -86,3 +95,4 @@ def test_tested_code_is_raised_recorded_built_and_tagged(tmp_path):
     assert run("git", "status", "--short") == run("git", "ls-files", "tests/passed.json") == ""
     tag = run("git", "cat-file", "-p", f"v{NEXT}")
     assert re.search(rf"{tested} +\S+ drill-zone-dark on", tag)
+    assert "not in this history" not in tag
