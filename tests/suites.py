@@ -12,6 +12,8 @@ from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import Any
 
+from lab.versions import OFFERED
+
 CHECKOUT = Path(__file__).resolve().parents[1]
 TIERS = ("test", "ci", "release", "all")
 LIGHT_DRILLS = "tests/light/test_drills.py"
@@ -97,20 +99,19 @@ def named(names: Iterable[str]) -> list[Part]:
 def on_versions(parts: Sequence[Part], versions: Sequence[str]) -> list[Part]:
     """Give each part the first version of Kubernetes, and repeat some on the other versions."""
     first, *others = versions
-    has_version = {
-        part.name
-        for part in parts
-        if part.versions == "each" or (part.world == "real" and part.versions != "own")
-    }
+    repeated = [part for part in parts if part.versions == "each"]
     return [
-        *(replace(part, kubernetes=first if part.name in has_version else "") for part in parts),
-        *(
-            replace(part, kubernetes=other, tier="all")
-            for other in others
-            for part in parts
-            if part.versions == "each"
-        ),
+        *(_on_version(part, first) for part in parts),
+        *(_on_version(part, other) for other in others for part in repeated),
     ]
+
+
+def _on_version(part: Part, version: str) -> Part:
+    """Give the part this version, if it uses one. All but the default are in the tier "all"."""
+    if part.versions == "each" or (part.world == "real" and part.versions != "own"):
+        tier = part.tier if version == OFFERED[0].minor else "all"
+        return replace(part, kubernetes=version, tier=tier)
+    return part
 
 
 def checkout_files() -> list[str]:

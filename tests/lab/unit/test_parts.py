@@ -239,6 +239,14 @@ def test_of_the_drills_on_existing_clusters_only_one_runs_on_both_versions():
     assert [one.name for one in parts if one.kubernetes == "1.37"] == ["drill-own-control-planes"]
 
 
+@pytest.mark.parametrize("version", VERSIONS)
+def test_a_part_that_runs_on_a_single_version_is_the_part_that_a_release_needs(version):
+    # The workflow's jobs run so. With another tier, their passes would not count.
+    for part in EVERY_PART:
+        if part.kubernetes in ("", version):
+            assert on_versions(named([part.name]), [version]) == [part]
+
+
 def test_any_drill_can_be_named_and_runs_on_the_chosen_version():
     (part,) = on_versions(named(["drill-spot"]), ["1.37"])
     assert (part.kubernetes, part.run.split()[-3]) == ("1.37", "spot")
