@@ -7,7 +7,7 @@ import json
 import pytest
 
 from lab.paths import CHECKOUT
-from regrow.basics.version import RELEASE, VERSION_VARIABLE
+from regrow.basics.version import VERSION_VARIABLE, version_of
 from regrow.deploy.monitoring.limits import read_limits
 from regrow.deploy.packaging.chalice_project import Network
 from regrow.deploy.whole_template import CODE, whole_template
@@ -19,13 +19,14 @@ SETTINGS = {"REGROW_API_SERVER": "https://10.0.0.10:6443", "REGROW_API_CA": "YQ=
 
 @pytest.mark.parametrize(
     ("deployed", "cluster", "chosen"),
-    [("deployed", WRITTEN, {}), ("small", "little", {"REGROW_MONITORING": "minimal"})],
+    [("deployed", WRITTEN, {}), ("frugal", "little", {"REGROW_MONITORING": "minimal"})],
 )
 def test_the_written_template_creates_the_same_resources_as_a_deployment(
     site, deployed, cluster, chosen
 ):
     package = site.deploy(deployed, settings=SETTINGS | chosen | {"REGROW_MODE": "observe"}).package
-    text = as_packaged(site, written(cluster, **chosen), package.path.read_bytes())
+    template = written(cluster, **chosen, **{VERSION_VARIABLE: version_of(site.checkout)})
+    text = as_packaged(site, template, package.path.read_bytes())
     create(site, cluster, text)
 
     for read in (functions, calls, queues, alarms, roles):
@@ -53,7 +54,7 @@ def written(cluster=WRITTEN, **chosen):
         cluster,
         app=CHECKOUT / "app.py",
         network=Network(),
-        settings=SETTINGS | chosen | {VERSION_VARIABLE: RELEASE},
+        settings=SETTINGS | chosen,
         limits=read_limits(),
         topic_arn=f"arn:aws:sns:us-east-1:123456789012:regrow-{cluster}-alarms",
     )

@@ -187,7 +187,7 @@ def test_a_plan_names_each_changed_option_and_role_and_nothing_else(account):
     ("changes", "words"),
     [
         ({"policy": EBS.replace("policy/", "policy/service-role/")}, "does not exist"),
-        ({"pod_identity": "off", "pod_roles": []}, "cannot be switched off"),
+        ({"pod_identity": "off", "pod_roles": []}, "cannot be disabled"),
         ({"pod_issuer_url": "https://example.org"}, "cannot change"),
         ({"name": CLUSTER}, 'Write "prepare" first'),
         ({"control_planes": {"kubelet": {"defaultPodSysctls": {}}}}, "needs Kubernetes 1.37"),
