@@ -86,11 +86,10 @@ def pass_for_release(part: Part, code: Code) -> Pass | None:
 
 
 def store_pass(part: Part, code: Code, minutes: float) -> None:
-    describe = ["git", "describe", "--always", "--abbrev=8", "--exclude=*", "--dirty=+"]
     new = Pass(
         at=datetime.now(UTC).isoformat(timespec="seconds"),
         part=str(part),
-        commit=subprocess.check_output(describe, cwd=CHECKOUT, text=True).strip(),
+        commit=_commit(),
         minutes=round(minutes, 1),
         key=code.key(part),
         release_key=code.release_key(part),
@@ -101,6 +100,14 @@ def store_pass(part: Part, code: Code, minutes: float) -> None:
     cache_root().mkdir(parents=True, exist_ok=True)
     for file in (PASSED, cache_root() / PASSED.name):
         file.write_text(f"{text}\n")
+
+
+def _commit() -> str:
+    """Return the checkout's commit, with a "+" if any file but the list of passes was changed."""
+    head = ["git", "rev-parse", "--short=8", "HEAD"]
+    status = ["git", "status", "--porcelain", "-uno", "--", f":!{PASSED.relative_to(CHECKOUT)}"]
+    commit = subprocess.check_output(head, cwd=CHECKOUT, text=True).strip()
+    return f"{commit}+" if subprocess.check_output(status, cwd=CHECKOUT) else commit
 
 
 def _passes(part: Part | None = None) -> set[Pass]:
