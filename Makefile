@@ -16,7 +16,7 @@ export PYTHONPYCACHEPREFIX ?= $(or $(REGROW_CACHE),$(HOME)/.cache/regrow)/byteco
 VENV := .venv
 MUTATION := build/mutation
 DOCS := build/docs
-PAGES := README.md CHANGELOG.md CONTRIBUTING.md SECURITY.md docs events lab/bench/README.md lab/bench/comparing/rows.py
+PAGES := README.md CHANGELOG.md CONTRIBUTING.md SECURITY.md docs events tools/bench/README.md tools/bench/comparing/rows.py
 RUN := $(VENV)/bin/python
 LOCAL := $(RUN) -m regrow local
 # This runs before anything is installed. It writes nothing, and uses the byte code that Python came with.
@@ -177,5 +177,5 @@ create: $(VENV)/complete ## a whole cluster in the AWS account of your environme
 deploy: $(VENV)/complete ## Regrow alone, for a cluster that is there: make deploy CLUSTER=name
 	@$(RUN) -m regrow deploy $(CLUSTER) --yes
 
-bench: $(VENV)/complete ## measure what lab/bench/README.md claims
+bench: $(VENV)/complete ## measure what tools/bench/README.md claims
 	@$(RUN) -m bench

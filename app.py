@@ -45,8 +45,13 @@ from functions.clients.sns import AlertsClient
 from functions.clients.ssm_commands import SsmCommandsClient
 from functions.clients.table.state_store import StateStore
 from functions.clients.zonal_shifts import ZonalShiftsClient
-from functions.domain.requests import BATCH_SIZE, BATCHES_AT_ONCE, CORDON_FIELD, ReconcileRequest
-from functions.domain.urgency import MINIMAL_ALARMS
+from functions.domain.alerts.urgency import MINIMAL_ALARMS
+from functions.domain.objects.requests import (
+    BATCH_SIZE,
+    BATCHES_AT_ONCE,
+    CORDON_FIELD,
+    ReconcileRequest,
+)
 from functions.errors import ConfigurationError, RetryableError
 from functions.reconcile.ports import Ports
 from functions.settings import Settings

@@ -22,7 +22,7 @@ plugins:
       separator: '[\s\-_:=,.()`/]+'
 
 hooks:
-  - lab/pages/anchors.py
+  - tools/pages/anchors.py
 
 markdown_extensions:
   - mdx_truly_sane_lists
@@ -75,7 +75,7 @@ nav:
       - docs/rights.md
       - docs/installer-permissions.md
       - docs/calls.md
-      - lab/bench/README.md
+      - tools/bench/README.md
       - docs/promises.md
       - events/README.md
   - How it works:

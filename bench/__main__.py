@@ -1,7 +1,7 @@
-"""`python -m bench`: see lab.bench."""
+"""`python -m bench`: see tools.bench."""
 
 import sys
 
-from lab.bench.__main__ import main
+from tools.bench.__main__ import main
 
 sys.exit(main())

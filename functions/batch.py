@@ -13,8 +13,7 @@ from datetime import datetime, timedelta
 from functools import partial
 from threading import Lock
 
-from functions.domain.repair_policy import RepairAction
-from functions.domain.requests import (
+from functions.domain.objects.requests import (
     ALL_CONTROL_PLANES,
     ALL_LEASES,
     ALL_RENEWALS,
@@ -22,7 +21,8 @@ from functions.domain.requests import (
     ReconcileRequest,
     merge_requests,
 )
-from functions.domain.resources import InstanceId
+from functions.domain.objects.resources import InstanceId
+from functions.domain.policy.repair_policy import RepairAction
 from functions.reconcile.decision import Decision, check, propose
 from functions.reconcile.execute import PassResult, time_for_step
 from functions.reconcile.instance_pass import carry_out, finish_pass, run_pass

@@ -1,6 +1,6 @@
 """Every setting and every tag of a group that the operator may choose, for `regrow settings`.
 
-setting_rows.py defines the settings.
+setting_defaults.py defines the settings.
 """
 
 from __future__ import annotations
@@ -8,12 +8,13 @@ from __future__ import annotations
 from dataclasses import dataclass
 from typing import Any
 
-from functions import setting_rows as rows
-from functions.domain import renewal_tags, repair_policy, resources
-from functions.domain.condition_rules import RULE_TAG
-from functions.domain.lifecycle_hooks import HOLD_LAUNCHES_TAG
-from functions.domain.silent_hosts import MOVE_PODS_TAG
-from functions.domain.volumes import LOCAL_VOLUMES_TAG
+from functions import setting_defaults as rows
+from functions.domain.disruption.volumes import LOCAL_VOLUMES_TAG
+from functions.domain.machine.silent_hosts import MOVE_PODS_TAG
+from functions.domain.objects import resources
+from functions.domain.objects.lifecycle_hooks import HOLD_LAUNCHES_TAG
+from functions.domain.policy import renewal_tags, repair_policy
+from functions.domain.policy.condition_rules import RULE_TAG
 
 
 @dataclass(frozen=True)

@@ -1,4 +1,4 @@
-"""The kinds of value that a setting can have. `setting_rows.py` gives each setting its kind."""
+"""The kinds of value that a setting can have. `setting_defaults.py` gives each setting its kind."""
 
 from __future__ import annotations
 

@@ -12,17 +12,17 @@ from datetime import timedelta
 from enum import Enum
 from typing import Any
 
-from functions import setting_rows as rows
-from functions.domain.circuit_breaker import Limits
-from functions.domain.drain_policy import DrainPolicy, OnDeadline, PodRule
-from functions.domain.instance_profiles import ENFORCED_ROLES, AllowedProfiles
-from functions.domain.policy import Mode, Policy, Protection, Rebalance, RestoreMode
-from functions.domain.printable import quoted
-from functions.domain.repair_policy import PARSED_STEPS, RepairPolicy
+from functions import setting_defaults as rows
+from functions.domain.objects.printable import quoted
+from functions.domain.policy.circuit_breaker import Limits
+from functions.domain.policy.drain_policy import DrainPolicy, OnDeadline, PodRule
+from functions.domain.policy.instance_profiles import ENFORCED_ROLES, AllowedProfiles
+from functions.domain.policy.policy import Mode, Policy, Protection, Rebalance, RestoreMode
+from functions.domain.policy.repair_policy import PARSED_STEPS, RepairPolicy
 from functions.errors import ConfigurationError
+from functions.setting_defaults import Setting
 from functions.setting_kinds import LABEL_PAIR as LABEL_PAIR
 from functions.setting_kinds import Kind, Value
-from functions.setting_rows import Setting
 
 FREQUENT_SNAPSHOTS = rows.FREQUENT_SNAPSHOT.name
 SAVE_JOURNALS = rows.SAVE_JOURNALS.name

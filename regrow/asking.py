@@ -11,7 +11,7 @@ from typing import Any
 
 import click
 
-from functions.domain.printable import printable_lines
+from functions.domain.objects.printable import printable_lines
 from regrow.basics.changes import Change, Plan
 from regrow.basics.progress import Progress, Say
 from regrow.errors import deployment_errors

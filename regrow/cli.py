@@ -10,72 +10,88 @@ import click
 
 from functions.errors import RegrowError
 from regrow.basics.version import own_version
-from regrow.commands import (
-    acting,
-    clusters,
-    existing,
-    history,
-    reading,
-    renewing,
-    restoring,
-    settings,
-)
+from regrow.commands.admit import admit
 from regrow.commands.certificates import certificates
+from regrow.commands.check import check
 from regrow.commands.connect import connect
+from regrow.commands.create import create
+from regrow.commands.dead_letters import dead_letters
+from regrow.commands.deploy import deploy
+from regrow.commands.destroy import destroy
+from regrow.commands.diff import diff
+from regrow.commands.drill import drill
+from regrow.commands.etcd import etcd
+from regrow.commands.explain import explain
+from regrow.commands.heal import heal
+from regrow.commands.history import history
 from regrow.commands.image import image
 from regrow.commands.init import init
+from regrow.commands.install import install
 from regrow.commands.local import demo, local
-from regrow.commands.paging import send_test_page
+from regrow.commands.machines import machines
+from regrow.commands.observe import observe
+from regrow.commands.pause import pause
 from regrow.commands.policy import policy
+from regrow.commands.protect import protect
+from regrow.commands.renew import renew
+from regrow.commands.replace import replace
+from regrow.commands.restore import restore
+from regrow.commands.resume import resume
 from regrow.commands.runbook import runbook
+from regrow.commands.secure_joins import secure_joins
+from regrow.commands.settings import settings
+from regrow.commands.snapshots import snapshots
+from regrow.commands.status import status
+from regrow.commands.test_page import send_test_page
 from regrow.commands.trial import trial
+from regrow.commands.uninstall import uninstall
 from regrow.commands.upgrade import upgrade
 from regrow.commands.vsphere import vsphere
 from regrow.errors import INTERRUPTED, NotReadError, deployment_errors, kubernetes_errors
 
 SECTIONS = {
     "See what happens": (
-        reading.status,
-        reading.machines,
-        reading.explain,
-        history.history,
-        reading.etcd,
-        restoring.snapshots,
+        status,
+        machines,
+        explain,
+        history,
+        etcd,
+        snapshots,
         certificates,
         runbook,
     ),
     "Act on machines": (
-        acting.pause,
-        acting.resume,
-        acting.admit,
-        acting.drill,
-        acting.replace,
-        renewing.renew,
-        restoring.restore,
-        acting.dead_letters,
+        pause,
+        resume,
+        admit,
+        drill,
+        replace,
+        renew,
+        restore,
+        dead_letters,
         send_test_page,
-        settings.settings,
+        settings,
     ),
     "Add Regrow to your cluster": (
-        existing.install,
-        existing.protect,
-        existing.heal,
-        existing.observe,
-        existing.secure_joins,
-        existing.uninstall,
+        install,
+        protect,
+        heal,
+        observe,
+        secure_joins,
+        uninstall,
         policy,
     ),
     "Let Regrow make a cluster": (
         trial,
         init,
-        clusters.create,
+        create,
         connect,
-        clusters.check,
-        clusters.diff,
+        check,
+        diff,
         image,
         upgrade,
-        clusters.destroy,
-        clusters.deploy,
+        destroy,
+        deploy,
     ),
     "Try it without AWS": (demo, local),
     "Outside AWS": (vsphere,),

@@ -13,7 +13,7 @@ from contextlib import contextmanager
 
 import click
 
-from functions.domain.printable import command_line, printable_lines
+from functions.domain.objects.printable import command_line, printable_lines
 from functions.errors import RegrowError, RetryableError
 from regrow.basics.errors import NO_REGION, DeploymentError
 

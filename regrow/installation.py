@@ -15,7 +15,7 @@ from typing import Any
 
 import click
 
-from functions.domain.printable import printable, printable_lines, quoted
+from functions.domain.objects.printable import printable, printable_lines, quoted
 from regrow.aws import names
 from regrow.basics.errors import NO_REGION, DeploymentError
 from regrow.basics.version import VERSION_VARIABLE, is_older, other_version

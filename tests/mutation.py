@@ -43,9 +43,9 @@ SETS: dict[str, tuple[Sequence[str], Sequence[str]]] = {
         ),
         ("join/approve",),
     ),
-    "quorum": (("domain/quorum.py",), ("domain/test_quorum.py",)),
+    "quorum": (("domain/etcd/quorum.py",), ("domain/test_quorum.py",)),
     "assess": (
-        ("domain/assess.py",),
+        ("domain/machine/assess.py",),
         (
             "test_modes.py",
             "test_assess.py",
@@ -57,11 +57,11 @@ SETS: dict[str, tuple[Sequence[str], Sequence[str]]] = {
         ),
     ),
     "guards": (
-        ("reconcile/guards.py", "domain/restrictions.py"),
+        ("reconcile/guards.py", "domain/machine/restrictions.py"),
         ("test_guards.py", "test_modes.py"),
     ),
     "interruptions": (
-        ("domain/interruptions.py", "domain/pause_settings.py"),
+        ("domain/machine/interruptions.py", "domain/machine/pause_settings.py"),
         (
             "test_interruptions.py",
             "test_advice.py",
@@ -88,12 +88,12 @@ SETS: dict[str, tuple[Sequence[str], Sequence[str]]] = {
     ),
     "leaving": (
         (
-            "reconcile/plans/pod_eviction.py",
+            "reconcile/plans/eviction_order.py",
             "reconcile/plans/leaving.py",
             "reconcile/plans/drain.py",
         ),
         (
-            "test_pod_eviction.py",
+            "test_eviction_order.py",
             "test_leaving.py",
             "test_times.py",
             "test_advice.py",
@@ -104,10 +104,13 @@ SETS: dict[str, tuple[Sequence[str], Sequence[str]]] = {
         ("control_planes/plans/control_plane.py",),
         ("test_control_plane_plan.py", "test_control_plane_details.py"),
     ),
-    "ending": (("domain/ending.py",), ("domain/test_ending.py",)),
-    "etcd": (("domain/etcd.py",), ("domain/test_etcd_ties.py", "test_sweep.py")),
+    "ending": (("domain/etcd/ending.py",), ("domain/test_ending.py",)),
+    "etcd": (("domain/etcd/members.py",), ("domain/test_etcd_ties.py", "test_sweep.py")),
     "tokens": (("join/token_decision.py",), ("join/mint",)),
-    "silent_hosts": (("domain/silent_hosts.py",), ("tests/faults/workers/test_silent_host.py",)),
+    "silent_hosts": (
+        ("domain/machine/silent_hosts.py",),
+        ("tests/faults/workers/test_silent_host.py",),
+    ),
     "restore": (
         (
             "control_planes/restore/restore_decision.py",
@@ -137,9 +140,9 @@ SETS: dict[str, tuple[Sequence[str], Sequence[str]]] = {
     ),
     "unhealthy": (
         (
-            "domain/health.py",
-            "domain/repair_policy.py",
-            "domain/circuit_breaker.py",
+            "domain/machine/health.py",
+            "domain/policy/repair_policy.py",
+            "domain/policy/circuit_breaker.py",
             "reconcile/plans/unhealthy.py",
         ),
         (

@@ -28,7 +28,7 @@ HELPERS = (
 """The tests on clusters import these."""
 NOT_CODE = (
     *(".ci/", ".github/", ".gitignore", "LICENSE", "docs/", "mkdocs.yml", "tests/"),
-    *("lab/bench/figures.json", "requirements-docs.txt", "requirements-mutation.txt"),
+    *("tools/bench/figures.json", "requirements-docs.txt", "requirements-mutation.txt"),
 )
 """Neither these files nor pages can change what happens in a cluster."""
 _STOP_WORLD = 'python -m regrow local down --world $world 2>&1 | grep -v "is not up" || true'

@@ -5,8 +5,8 @@ from __future__ import annotations
 from pathlib import Path
 from typing import Any
 
-from lab.pages.rights import without_functions
 from regrow.aws.template_files import REMEDIATOR, resources
+from tools.pages.rights import without_functions
 
 
 def plain_resources(template: Path) -> Any:

@@ -14,8 +14,8 @@ from functions.control_planes import control_plane_findings
 from functions.control_planes.broken_control_plane import read_broken
 from functions.control_planes.plans.control_plane import plan_snapshot
 from functions.control_planes.stored_snapshots import newest_snapshots
-from functions.domain import alert_texts, quorum
-from functions.domain.alerts import (
+from functions.domain.alerts import alert_texts
+from functions.domain.alerts.messages import (
     ANY_CONTROL_PLANE,
     ANY_MACHINE,
     THE_CLUSTER,
@@ -23,11 +23,12 @@ from functions.domain.alerts import (
     Finding,
     while_unhealthy,
 )
-from functions.domain.assess import VerdictKind
-from functions.domain.control_plane import ControlPlaneState
-from functions.domain.etcd import Etcd
-from functions.domain.facts import Unknown, read_or_unknown
-from functions.domain.requests import ALL_CONTROL_PLANES
+from functions.domain.etcd import quorum
+from functions.domain.etcd.control_plane import ControlPlaneState
+from functions.domain.etcd.members import Etcd
+from functions.domain.machine.assess import VerdictKind
+from functions.domain.machine.facts import Unknown, read_or_unknown
+from functions.domain.objects.requests import ALL_CONTROL_PLANES
 from functions.reconcile.cluster_snapshot import ClusterSnapshot, control_planes
 from functions.reconcile.decision import Decision
 from functions.reconcile.plan import AlertUnrepairable

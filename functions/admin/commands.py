@@ -65,13 +65,12 @@ from functions.admin.resuming import request_waiting_passes
 from functions.admin.shown import to_json_data
 from functions.admin.terminating import replace_machine, start_drill
 from functions.admin.versions_report import versions_report
-from functions.domain.facts import Absent, Pause, Unknown, read_or_unknown
-from functions.domain.instance_profiles import may_still_appear
-from functions.domain.join_records import Invitation, launch_key
-from functions.domain.pause_settings import LONGEST_PAUSE, pauses_from_tags
-from functions.domain.printable import excerpt, printable, quoted
-from functions.domain.requests import QueuedRequest, ReconcileRequest
-from functions.domain.resources import (
+from functions.domain.machine.facts import Absent, Pause, Unknown, read_or_unknown
+from functions.domain.machine.pause_settings import LONGEST_PAUSE, pauses_from_tags
+from functions.domain.objects.join_records import Invitation, launch_key
+from functions.domain.objects.printable import excerpt, printable, quoted
+from functions.domain.objects.requests import QueuedRequest, ReconcileRequest
+from functions.domain.objects.resources import (
     CLUSTER_TAG,
     ROLE_TAG,
     RUNNING_STATES,
@@ -82,7 +81,8 @@ from functions.domain.resources import (
     Role,
     instance_id,
 )
-from functions.domain.size_limit import size_warnings
+from functions.domain.policy.instance_profiles import may_still_appear
+from functions.domain.policy.size_limit import size_warnings
 from functions.errors import FailureKind, PermanentError, RefusedError
 from functions.renewal.requests import current_renewals
 from functions.settings import Settings

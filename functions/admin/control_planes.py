@@ -6,13 +6,13 @@ from collections.abc import Iterable, Mapping
 from dataclasses import replace
 from typing import Any
 
-from functions.domain.control_plane import ControlPlaneState
-from functions.domain.etcd import Etcd
-from functions.domain.facts import Unknown, read_or_unknown
-from functions.domain.node_matching import match_nodes
-from functions.domain.policy import Policy
-from functions.domain.quorum import quorum_size
-from functions.domain.resources import Instance, InstanceId, InstanceState, Node, Role
+from functions.domain.etcd.control_plane import ControlPlaneState
+from functions.domain.etcd.members import Etcd
+from functions.domain.etcd.quorum import quorum_size
+from functions.domain.machine.facts import Unknown, read_or_unknown
+from functions.domain.machine.node_matching import match_nodes
+from functions.domain.objects.resources import Instance, InstanceId, InstanceState, Node, Role
+from functions.domain.policy.policy import Policy
 from functions.reconcile.cluster_snapshot import ClusterSnapshot, control_planes
 from functions.reconcile.ports import Ec2
 

@@ -12,7 +12,7 @@ from datetime import datetime
 from enum import Enum
 from typing import Protocol
 
-from functions.domain.requests import QueuedRequest, ReconcileRequest
+from functions.domain.objects.requests import QueuedRequest, ReconcileRequest
 from functions.errors import ConfigurationError, PermanentError, RetryableError
 from functions.events.parse import IgnoredEvent, read_message
 from functions.reconcile.ports import Queues

@@ -5,10 +5,10 @@ from __future__ import annotations
 from datetime import datetime
 
 from functions.admin.other_hooks import OtherHooks
-from functions.domain.assess import VerdictKind
-from functions.domain.drain_policy import OnDeadline
-from functions.domain.policy import Policy
-from functions.domain.resources import Node
+from functions.domain.machine.assess import VerdictKind
+from functions.domain.objects.resources import Node
+from functions.domain.policy.drain_policy import OnDeadline
+from functions.domain.policy.policy import Policy
 from functions.reconcile.decision import Decision
 from functions.reconcile.plans.drain import INTERRUPTION_MARGIN
 from functions.reconcile.plans.drain_first import deadline_of

@@ -23,12 +23,16 @@ from functions.control_planes.leaving_voters import hook_ends
 from functions.control_planes.observe_etcd import control_plane_state, probe_for_explanation
 from functions.control_planes.restore.observe_restore import LOST_SINCE
 from functions.control_planes.upkeep.findings import upkeep_findings
-from functions.domain import pause_settings, quorum
-from functions.domain.alerts import Finding
-from functions.domain.assess import Verdict, VerdictKind, assess
-from functions.domain.control_plane import ControlPlaneState
-from functions.domain.etcd import Etcd
-from functions.domain.facts import (
+from functions.domain.alerts.messages import Finding
+from functions.domain.disruption.outdated import Outdated
+from functions.domain.etcd import quorum
+from functions.domain.etcd.control_plane import ControlPlaneState
+from functions.domain.etcd.members import Etcd
+from functions.domain.etcd.restore import Restore
+from functions.domain.etcd.upkeep import Upkeep
+from functions.domain.machine import pause_settings
+from functions.domain.machine.assess import Verdict, VerdictKind, assess
+from functions.domain.machine.facts import (
     Facts,
     ManagedGroups,
     Pause,
@@ -38,15 +42,12 @@ from functions.domain.facts import (
     read_or_unknown,
     used_slots,
 )
-from functions.domain.interruptions import effective_notice
-from functions.domain.outdated import Outdated
-from functions.domain.policy import Policy
-from functions.domain.renewal import Renewal
-from functions.domain.requests import ReconcileRequest
-from functions.domain.resources import PAUSE_ANNOTATION, InstanceId, Node, Role
-from functions.domain.restore import Restore
-from functions.domain.restrictions import Restrictions
-from functions.domain.upkeep import Upkeep
+from functions.domain.machine.interruptions import effective_notice
+from functions.domain.machine.restrictions import Restrictions
+from functions.domain.objects.requests import ReconcileRequest
+from functions.domain.objects.resources import PAUSE_ANNOTATION, InstanceId, Node, Role
+from functions.domain.policy.policy import Policy
+from functions.domain.policy.renewal import Renewal
 from functions.reconcile.cluster_snapshot import (
     ClusterSnapshot,
     cluster_health_of,

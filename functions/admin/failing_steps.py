@@ -13,11 +13,11 @@ from typing import Any
 from functions.admin.explain import Overview
 from functions.admin.incidents import step_names, time_of
 from functions.control_planes.plans.control_plane import plan_snapshot
-from functions.domain.assess import VerdictKind
-from functions.domain.facts import Unknown, read_or_unknown
-from functions.domain.printable import command_line
-from functions.domain.requests import ALL_CONTROL_PLANES, ReconcileRequest
-from functions.domain.resources import InstanceId
+from functions.domain.machine.assess import VerdictKind
+from functions.domain.machine.facts import Unknown, read_or_unknown
+from functions.domain.objects.printable import command_line
+from functions.domain.objects.requests import ALL_CONTROL_PLANES, ReconcileRequest
+from functions.domain.objects.resources import InstanceId
 from functions.errors import FailureKind
 from functions.reconcile.decision import Decision, decide
 from functions.reconcile.execute import READING

@@ -5,9 +5,9 @@ from __future__ import annotations
 from collections.abc import Iterable
 from typing import Any
 
-from functions.domain.facts import Unknown, read_or_unknown
-from functions.domain.printable import command_line
-from functions.domain.resources import Group, Role
+from functions.domain.machine.facts import Unknown, read_or_unknown
+from functions.domain.objects.printable import command_line
+from functions.domain.objects.resources import Group, Role
 from functions.reconcile.ports import Ports
 
 _QUICK_S = 20

@@ -9,11 +9,11 @@ from typing import Any
 from functions.admin.incidents import Incident, incidents
 from functions.admin.machine_names import ENDED_LATELY, Ended
 from functions.admin.shown import to_json_data
-from functions.domain.facts import Case, InstanceRecord, Unknown, read_or_unknown
-from functions.domain.join_records import JoinRecord
-from functions.domain.observation import Observation
-from functions.domain.repair_policy import RepairRecord
-from functions.domain.resources import InstanceId
+from functions.domain.machine.facts import Case, InstanceRecord, Unknown, read_or_unknown
+from functions.domain.machine.observation import Observation
+from functions.domain.objects.join_records import JoinRecord
+from functions.domain.objects.resources import InstanceId
+from functions.domain.policy.repair_policy import RepairRecord
 from functions.reconcile.ports import Ports
 
 # A report has only the latest entries of a history, because Lambda returns at most 6 MB.

@@ -17,10 +17,10 @@ from functools import partial
 from ipaddress import ip_address
 from typing import TypeVar
 
-from functions.domain.facts import InstanceRecord, Unknown, read_or_unknown
-from functions.domain.node_matching import match_nodes
-from functions.domain.printable import quoted
-from functions.domain.resources import Instance, InstanceId, Node, instance_id
+from functions.domain.machine.facts import InstanceRecord, Unknown, read_or_unknown
+from functions.domain.machine.node_matching import match_nodes
+from functions.domain.objects.printable import quoted
+from functions.domain.objects.resources import Instance, InstanceId, Node, instance_id
 from functions.errors import PermanentError, RefusedError, RetryableError
 from functions.reconcile.ports import Ports
 

@@ -13,10 +13,10 @@ from functools import cache, partial
 from itertools import takewhile
 from typing import Any
 
-from functions.domain.assess import VerdictKind
-from functions.domain.facts import Unknown, read_or_unknown
-from functions.domain.lifecycle_hooks import LifecycleHook
-from functions.domain.resources import InstanceId, Transition
+from functions.domain.machine.assess import VerdictKind
+from functions.domain.machine.facts import Unknown, read_or_unknown
+from functions.domain.objects.lifecycle_hooks import LifecycleHook
+from functions.domain.objects.resources import InstanceId, Transition
 from functions.reconcile.decision import Decision
 from functions.reconcile.plan import (
     CompleteHook,

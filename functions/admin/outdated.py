@@ -5,11 +5,11 @@ from __future__ import annotations
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from datetime import datetime
 
-from functions.domain.alerts import Finding
-from functions.domain.facts import Unknown, read_or_unknown
-from functions.domain.outdated import Outdated, outdated_machines
-from functions.domain.renewal import Renewal, Stage
-from functions.domain.resources import Group, Instance, InstanceId
+from functions.domain.alerts.messages import Finding
+from functions.domain.disruption.outdated import Outdated, outdated_machines
+from functions.domain.machine.facts import Unknown, read_or_unknown
+from functions.domain.objects.resources import Group, Instance, InstanceId
+from functions.domain.policy.renewal import Renewal, Stage
 from functions.reconcile.ports import Ports
 from functions.renewal.renewal_texts import renewal_ended
 

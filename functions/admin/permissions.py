@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-from functions.domain.facts import Unknown, read_or_unknown
-from functions.domain.printable import command_line
+from functions.domain.machine.facts import Unknown, read_or_unknown
+from functions.domain.objects.printable import command_line
 from functions.reconcile.cluster_snapshot import ClusterSnapshot
 from functions.reconcile.ports import Kubernetes
 from functions.settings import Settings

@@ -5,11 +5,11 @@ from __future__ import annotations
 from collections.abc import Iterable, Mapping
 from datetime import datetime
 
-from functions.domain.facts import Unknown, read_or_unknown
-from functions.domain.gate import Disruption, Purpose, places_of
-from functions.domain.places import Fate, described
-from functions.domain.resources import Group, InstanceId, Role
-from functions.domain.workloads import Workloads
+from functions.domain.disruption.gate import Disruption, Purpose, places_of
+from functions.domain.disruption.workloads import Workloads
+from functions.domain.machine.facts import Unknown, read_or_unknown
+from functions.domain.machine.unplaced_pods import Fate, described
+from functions.domain.objects.resources import Group, InstanceId, Role
 from functions.reconcile.cluster_snapshot import ClusterSnapshot
 from functions.reconcile.observe_workloads import read_workloads
 from functions.reconcile.ports import Ports

@@ -7,10 +7,10 @@ from datetime import datetime
 from typing import Protocol
 
 from functions.admin.dead_letters import DeadLetters
-from functions.domain.facts import Pause
-from functions.domain.join_records import Invitation
-from functions.domain.resources import InstanceId
-from functions.domain.restore import RestoreRequest
+from functions.domain.etcd.restore import RestoreRequest
+from functions.domain.machine.facts import Pause
+from functions.domain.objects.join_records import Invitation
+from functions.domain.objects.resources import InstanceId
 from functions.reconcile.ports import Ports
 from functions.reconcile.ports import Table as PassTable
 

@@ -15,12 +15,12 @@ from functions.control_planes.restore.obstacles import (
     untried_launches,
     why_unrestorable,
 )
-from functions.domain.facts import Unknown, read_or_unknown
-from functions.domain.frequent_snapshots import is_current
-from functions.domain.rehearsal import Rehearsal, Rehearsals
-from functions.domain.resources import Group
-from functions.domain.restore import RemedyKind
-from functions.domain.zones import majority_warnings
+from functions.domain.disruption.zones import majority_warnings
+from functions.domain.etcd.frequent_snapshots import is_current
+from functions.domain.etcd.rehearsal import Rehearsal, Rehearsals
+from functions.domain.etcd.restore import RemedyKind
+from functions.domain.machine.facts import Unknown, read_or_unknown
+from functions.domain.objects.resources import Group
 from functions.reconcile.ports import Ports
 from functions.settings import Settings
 

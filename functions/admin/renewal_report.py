@@ -7,11 +7,11 @@ from datetime import datetime
 from typing import Any
 
 from functions.admin.shown import to_json_data
-from functions.domain.facts import Unknown
-from functions.domain.outdated import Outdated
-from functions.domain.renewal import Renewal
-from functions.domain.renewal_tags import read_renewal_tags
-from functions.domain.resources import Group, GroupInstance, Role
+from functions.domain.disruption.outdated import Outdated
+from functions.domain.machine.facts import Unknown
+from functions.domain.objects.resources import Group, GroupInstance, Role
+from functions.domain.policy.renewal import Renewal
+from functions.domain.policy.renewal_tags import read_renewal_tags
 
 
 def outdated_report(why: Outdated | Unknown | None) -> dict[str, Any]:

@@ -13,13 +13,13 @@ from functions.admin.ports import AdminPorts
 from functions.admin.renewal_report import is_kept, outdated_report, renewals_report
 from functions.admin.shown import to_json_data
 from functions.admin.terminating import needed_by_etcd
-from functions.domain.ending import Hold
-from functions.domain.facts import Unknown, read_or_unknown
-from functions.domain.outdated import Launches, Outdated, outdated_machines
-from functions.domain.printable import printable, quoted
-from functions.domain.renewal import Stage
-from functions.domain.renewal_tags import read_renewal_tags
-from functions.domain.resources import Group, InstanceId, Role
+from functions.domain.disruption.outdated import Launches, Outdated, outdated_machines
+from functions.domain.etcd.ending import Hold
+from functions.domain.machine.facts import Unknown, read_or_unknown
+from functions.domain.objects.printable import printable, quoted
+from functions.domain.objects.resources import Group, InstanceId, Role
+from functions.domain.policy.renewal import Stage
+from functions.domain.policy.renewal_tags import read_renewal_tags
 from functions.errors import PermanentError, RefusedError
 from functions.reconcile.cluster_snapshot import read_cluster
 from functions.reconcile.ports import Ports

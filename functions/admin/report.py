@@ -16,14 +16,14 @@ from functions.admin.restore_report import restore_report
 from functions.admin.shown import to_json_data
 from functions.control_planes.api_outage import api_address_warnings
 from functions.control_planes.upkeep.findings import Expiry, expiries
-from functions.domain.alerts import Finding
-from functions.domain.assess import missing_capacity
-from functions.domain.facts import UNTIL_CORRECTED, Pause, Unknown
-from functions.domain.policy import Policy
-from functions.domain.repair_policy import repair_policy_of
-from functions.domain.resources import Group, Node, Role, instance_id
-from functions.domain.upkeep import Upkeep
-from functions.domain.zones import majority_warnings
+from functions.domain.alerts.messages import Finding
+from functions.domain.disruption.zones import majority_warnings
+from functions.domain.etcd.upkeep import Upkeep
+from functions.domain.machine.assess import missing_capacity
+from functions.domain.machine.facts import UNTIL_CORRECTED, Pause, Unknown
+from functions.domain.objects.resources import Group, Node, Role, instance_id
+from functions.domain.policy.policy import Policy
+from functions.domain.policy.repair_policy import repair_policy_of
 from functions.reconcile.cluster_snapshot import ClusterSnapshot
 from functions.reconcile.decision import Decision
 from functions.reconcile.plan import Requeue

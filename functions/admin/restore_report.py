@@ -6,9 +6,10 @@ from typing import Any
 
 from functions.admin.shown import to_json_data
 from functions.control_planes.restore.restore_decision import silence
-from functions.domain.etcd import StoredSnapshot
-from functions.domain.membership import NEVER
-from functions.domain.restore import (
+from functions.domain.alerts.restore_texts import hook_warning, report
+from functions.domain.etcd.members import StoredSnapshot
+from functions.domain.etcd.membership import NEVER
+from functions.domain.etcd.restore import (
     ControlPlane,
     Evidence,
     MachineState,
@@ -16,7 +17,6 @@ from functions.domain.restore import (
     Remedy,
     Restore,
 )
-from functions.domain.restore_texts import hook_warning, report
 
 
 def evidence_report(evidence: Evidence) -> dict[str, Any]:

@@ -23,14 +23,21 @@ from functions.control_planes.restore.observe_readiness import has_restores, rea
 from functions.control_planes.restore.observe_restore import read_evidence
 from functions.control_planes.restore.restore_decision import choose_remedy
 from functions.control_planes.stored_snapshots import snapshots_until
-from functions.domain.etcd import StoredSnapshot
-from functions.domain.facts import Unknown
-from functions.domain.frequent_snapshots import is_current
-from functions.domain.printable import quoted
-from functions.domain.requests import ALL_CONTROL_PLANES, QueuedRequest, ReconcileRequest
-from functions.domain.resources import InstanceId
-from functions.domain.restore import NoRemedy, Obstacle, RemedyKind, Restore, RestoreRequest, Stage
-from functions.domain.timestamps import parse_timestamp
+from functions.domain.etcd.frequent_snapshots import is_current
+from functions.domain.etcd.members import StoredSnapshot
+from functions.domain.etcd.restore import (
+    NoRemedy,
+    Obstacle,
+    RemedyKind,
+    Restore,
+    RestoreRequest,
+    Stage,
+)
+from functions.domain.machine.facts import Unknown
+from functions.domain.objects.printable import quoted
+from functions.domain.objects.requests import ALL_CONTROL_PLANES, QueuedRequest, ReconcileRequest
+from functions.domain.objects.resources import InstanceId
+from functions.domain.objects.timestamps import parse_timestamp
 from functions.errors import ConfigurationError, PermanentError, RefusedError
 from functions.settings import Settings
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 from dataclasses import replace
 from datetime import datetime
 
-from functions.domain.requests import ALL_ZONES, QueuedRequest, ReconcileRequest
+from functions.domain.objects.requests import ALL_ZONES, QueuedRequest, ReconcileRequest
 from functions.reconcile.cluster_snapshot import read_cluster, with_memory
 from functions.reconcile.ports import Ports
 from functions.settings import Settings

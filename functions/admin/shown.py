@@ -8,10 +8,9 @@ from datetime import datetime, timedelta
 from enum import Enum
 from typing import Any, get_args
 
-from functions.domain.circuit_breaker import CircuitBreaker, ClusterHealth
-from functions.domain.control_plane import ControlPlaneState
-from functions.domain.etcd import Etcd, EtcdMember, MemberLink, StaticPod
-from functions.domain.facts import (
+from functions.domain.etcd.control_plane import ControlPlaneState
+from functions.domain.etcd.members import Etcd, EtcdMember, MemberLink, StaticPod
+from functions.domain.machine.facts import (
     Absent,
     Case,
     Facts,
@@ -22,12 +21,11 @@ from functions.domain.facts import (
     StoredState,
     Unknown,
 )
-from functions.domain.join_records import Admission, Approval, Invitation, JoinRecord
-from functions.domain.machine_evidence import MachineEvidence
-from functions.domain.notice import Notice, ScheduledEvent
-from functions.domain.observation import Observation
-from functions.domain.repair_policy import FailedStatusCheck, RepairAttempt, RepairRecord
-from functions.domain.resources import (
+from functions.domain.machine.machine_evidence import MachineEvidence
+from functions.domain.machine.observation import Observation
+from functions.domain.objects.join_records import Admission, Approval, Invitation, JoinRecord
+from functions.domain.objects.notice import Notice, ScheduledEvent
+from functions.domain.objects.resources import (
     Condition,
     Group,
     GroupInstance,
@@ -37,6 +35,8 @@ from functions.domain.resources import (
     Taint,
     Target,
 )
+from functions.domain.policy.circuit_breaker import CircuitBreaker, ClusterHealth
+from functions.domain.policy.repair_policy import FailedStatusCheck, RepairAttempt, RepairRecord
 from functions.reconcile.plan import Step
 
 FACTS: Mapping[type, str] = {

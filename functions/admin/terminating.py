@@ -11,15 +11,15 @@ from typing import Any
 
 from functions.admin.ports import AdminPorts
 from functions.control_planes.observe_etcd import probe_without_kubernetes
-from functions.domain.alert_texts import sentence
-from functions.domain.assess import missing_readiness
-from functions.domain.ending import Hold, Needed
-from functions.domain.facts import ManagedGroups, Unknown, read_or_unknown
-from functions.domain.gate import Disruption, Purpose, Question
-from functions.domain.policy import Mode
-from functions.domain.resources import Group, InstanceId, Role
-from functions.domain.restrictions import NEEDED_TO_REPLACE, Restrictions
-from functions.domain.volumes import are_disposable, holders
+from functions.domain.alerts.alert_texts import sentence
+from functions.domain.disruption.gate import Disruption, Purpose, Question
+from functions.domain.disruption.volumes import are_disposable, holders
+from functions.domain.etcd.ending import Hold, Needed
+from functions.domain.machine.assess import missing_readiness
+from functions.domain.machine.facts import ManagedGroups, Unknown, read_or_unknown
+from functions.domain.machine.restrictions import NEEDED_TO_REPLACE, Restrictions
+from functions.domain.objects.resources import Group, InstanceId, Role
+from functions.domain.policy.policy import Mode
 from functions.errors import ConfigurationError, RefusedError, RetryableError
 from functions.reconcile.cluster_snapshot import read_cluster
 from functions.reconcile.observe import read_facts, readiness

@@ -6,8 +6,8 @@ from datetime import datetime
 from typing import Any
 
 from functions.admin.shown import to_json_data
-from functions.domain.facts import Unknown, read_or_unknown
-from functions.domain.image_age import how_to_patch
+from functions.domain.alerts.image_age import how_to_patch
+from functions.domain.machine.facts import Unknown, read_or_unknown
 from functions.reconcile.cluster_snapshot import ClusterSnapshot
 from functions.reconcile.ports import Ports
 from functions.settings import Settings

@@ -13,9 +13,8 @@ from botocore.exceptions import ClientError
 
 from functions.clients.aws import error_code, read_pages, read_tags, translate_errors
 from functions.clients.launch_templates import launch_options, template_version
-from functions.domain.lifecycle_hooks import LifecycleHook
-from functions.domain.renewal import Refresh, refresh_preferences
-from functions.domain.resources import (
+from functions.domain.objects.lifecycle_hooks import LifecycleHook
+from functions.domain.objects.resources import (
     API_TARGET_GROUP_TAG,
     CLUSTER_TAG,
     LAUNCH_PROCESS,
@@ -30,7 +29,8 @@ from functions.domain.resources import (
     Transition,
     role_of,
 )
-from functions.domain.timestamps import parse_timestamp
+from functions.domain.objects.timestamps import parse_timestamp
+from functions.domain.policy.renewal import Refresh, refresh_preferences
 
 # One call accepts at most 50 names or instance ids (Auto Scaling API reference,
 # DescribeAutoScalingGroups and SetInstanceProtection).

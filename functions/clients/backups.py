@@ -17,10 +17,10 @@ from botocore.exceptions import ClientError
 from functions.clients.aws import error_code, instance_arn, read_pages, translate_errors
 from functions.clients.command_answers import read_snapshot
 from functions.clients.parameters import read_first_control_plane
-from functions.domain.etcd import Snapshot, StoredSnapshot
-from functions.domain.lasting_snapshots import is_taken_by
-from functions.domain.resources import InstanceId
-from functions.domain.snapshots import SNAPSHOT_ENDS_WITHIN, beginning_of
+from functions.domain.etcd.lasting_snapshots import is_taken_by
+from functions.domain.etcd.members import Snapshot, StoredSnapshot
+from functions.domain.etcd.snapshots import SNAPSHOT_ENDS_WITHIN, beginning_of
+from functions.domain.objects.resources import InstanceId
 from functions.errors import PermanentError
 
 _READER_TAG = "InstanceArn"

@@ -6,13 +6,13 @@ from collections.abc import Callable
 from typing import Any
 
 from functions.clients.kubernetes_api import Credentials, KubernetesApi, NotFoundError
-from functions.domain.facts import Absent
-from functions.domain.join_records import (
+from functions.domain.machine.facts import Absent
+from functions.domain.objects.join_records import (
     AUTHENTICATED_GROUP,
     BOOTSTRAP_USER_PREFIX,
     BOOTSTRAPPERS_GROUP,
 )
-from functions.domain.resources import Node
+from functions.domain.objects.resources import Node
 from functions.errors import ConflictError, RetryableError
 from functions.join.bootstrap_token import BootstrapToken, rfc3339
 from functions.join.bundle import ApiServer

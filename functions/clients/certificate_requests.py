@@ -10,8 +10,8 @@ from datetime import datetime
 from typing import Any
 
 from functions.clients.kubernetes_api import Credentials, KubernetesApi
-from functions.domain.facts import Absent
-from functions.domain.resources import Node
+from functions.domain.machine.facts import Absent
+from functions.domain.objects.resources import Node
 from functions.join.certificate_request import CertificateRequest
 
 _API = "CertificatesV1Api"

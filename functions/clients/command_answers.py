@@ -11,14 +11,14 @@ from collections.abc import Mapping
 from datetime import datetime
 from typing import Any
 
-from functions.domain.etcd import Etcd, EtcdMember, Snapshot, Versions
-from functions.domain.known_lines import CAUSES, without_secrets
-from functions.domain.membership import Member
-from functions.domain.printable import printable
-from functions.domain.rehearsal import RehearsalReport, Result
-from functions.domain.restore import Database, MachineProgress, MachineState, MemberData, Phase
-from functions.domain.snapshots import TOO_LARGE
-from functions.domain.upkeep import Certificate, DatabaseSize, Outcome, Report, Task
+from functions.domain.etcd.members import Etcd, EtcdMember, Snapshot, Versions
+from functions.domain.etcd.membership import Member
+from functions.domain.etcd.rehearsal import RehearsalReport, Result
+from functions.domain.etcd.restore import Database, MachineProgress, MachineState, MemberData, Phase
+from functions.domain.etcd.snapshots import TOO_LARGE
+from functions.domain.etcd.upkeep import Certificate, DatabaseSize, Outcome, Report, Task
+from functions.domain.machine.known_lines import CAUSES, without_secrets
+from functions.domain.objects.printable import printable
 
 Answer = Mapping[str, Any]
 

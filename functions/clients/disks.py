@@ -8,8 +8,8 @@ from typing import Any
 from botocore.exceptions import ClientError
 
 from functions.clients.aws import error_code, read_pages, translate_errors
-from functions.domain.resources import Instance, InstanceId
-from functions.domain.saved_volumes import Disk, DiskSnapshot
+from functions.domain.disruption.saved_volumes import Disk, DiskSnapshot
+from functions.domain.objects.resources import Instance, InstanceId
 
 # EC2 API reference, InstanceSpecification.
 _MOST_EXCLUDED = 40

@@ -15,10 +15,9 @@ from botocore.exceptions import ClientError
 
 from functions.clients.aws import error_code, read_pages, read_tags, translate_errors
 from functions.clients.disks import DiskClient
-from functions.domain.facts import Absent
-from functions.domain.notice import SPOT_NOTICE, Cause, Notice, ScheduledEvent
-from functions.domain.repair_policy import FailedStatusCheck
-from functions.domain.resources import (
+from functions.domain.machine.facts import Absent
+from functions.domain.objects.notice import SPOT_NOTICE, Cause, Notice, ScheduledEvent
+from functions.domain.objects.resources import (
     CLUSTER_TAG,
     ROLE_TAG,
     Instance,
@@ -26,6 +25,7 @@ from functions.domain.resources import (
     InstanceState,
     Role,
 )
+from functions.domain.policy.repair_policy import FailedStatusCheck
 from functions.errors import RetryableError
 
 # If EC2 does not report the hop limit, Regrow assumes the highest one (EC2 API reference,

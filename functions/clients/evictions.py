@@ -23,8 +23,8 @@ from functools import cache
 from typing import Any
 
 from functions.clients.kubernetes_api import PARALLEL, ApiError, KubernetesApi, NotFoundError
-from functions.domain.drain_policy import Obstacle
-from functions.domain.resources import Pod
+from functions.domain.objects.resources import Pod
+from functions.domain.policy.drain_policy import Obstacle
 from functions.errors import RetryableError
 from functions.reconcile.ports import BlockedPod
 

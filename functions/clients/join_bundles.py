@@ -16,7 +16,7 @@ from botocore.exceptions import ClientError
 
 from functions.clients.aws import error_code, instance_arn, translate_errors
 from functions.clients.parameters import key_argument
-from functions.domain.resources import CLUSTER_TAG, InstanceId
+from functions.domain.objects.resources import CLUSTER_TAG, InstanceId
 from functions.errors import ConflictError
 from functions.join.bundle import JoinBundle
 

@@ -9,7 +9,7 @@ from typing import Any
 from botocore.exceptions import ConnectionClosedError
 
 from functions.clients.aws import translate_errors
-from functions.domain.resources import InstanceId, Role
+from functions.domain.objects.resources import InstanceId, Role
 from functions.errors import RetryableError
 from functions.reconcile.ports import JoinResult
 

@@ -22,15 +22,18 @@ from functions.clients.kubernetes_api import (
     node_of,
 )
 from functions.clients.tcp_probe import probe
-from functions.domain.alerts import NodeEvent
-from functions.domain.etcd import StaticPod
-from functions.domain.facts import Absent
-from functions.domain.leases import Lease
-from functions.domain.notice import Notice
-from functions.domain.pod_marks import MARK_REASON, QUICK_ANNOTATION, Sibling
-from functions.domain.pod_needs import AntiAffinity
-from functions.domain.printable import excerpt, printable
-from functions.domain.resources import (
+from functions.domain.alerts.messages import NodeEvent
+from functions.domain.disruption.volumes import Volume
+from functions.domain.etcd.members import StaticPod
+from functions.domain.machine.facts import Absent
+from functions.domain.machine.pod_marks import MARK_REASON, QUICK_ANNOTATION, Sibling
+from functions.domain.machine.sandboxes import PodEvent
+from functions.domain.machine.silent_hosts import KUBELET_PORT, PROBE_TIMEOUT_S, Probe
+from functions.domain.objects.leases import Lease
+from functions.domain.objects.notice import Notice
+from functions.domain.objects.pod_needs import AntiAffinity
+from functions.domain.objects.printable import excerpt, printable
+from functions.domain.objects.resources import (
     CONTROL_PLANE_LABEL,
     CORDONED_ANNOTATION,
     DO_NOT_EVICT_ANNOTATION,
@@ -52,10 +55,7 @@ from functions.domain.resources import (
     Pod,
     Taint,
 )
-from functions.domain.sandboxes import PodEvent
-from functions.domain.silent_hosts import KUBELET_PORT, PROBE_TIMEOUT_S, Probe
-from functions.domain.timestamps import parse_timestamp
-from functions.domain.volumes import Volume
+from functions.domain.objects.timestamps import parse_timestamp
 from functions.errors import ConflictError
 from functions.reconcile.ports import BlockedPod
 

@@ -28,12 +28,12 @@ from threading import Lock
 from typing import Any, NamedTuple
 from urllib.parse import urlsplit
 
-from functions.domain.facts import Absent
-from functions.domain.known_lines import without_secrets
-from functions.domain.pod_needs import UNIT, Resources
-from functions.domain.printable import excerpt, printable
-from functions.domain.resources import VOLUMES_FINALIZER, Condition, Node, Taint
-from functions.domain.timestamps import parse_timestamp
+from functions.domain.machine.facts import Absent
+from functions.domain.machine.known_lines import without_secrets
+from functions.domain.objects.pod_needs import UNIT, Resources
+from functions.domain.objects.printable import excerpt, printable
+from functions.domain.objects.resources import VOLUMES_FINALIZER, Condition, Node, Taint
+from functions.domain.objects.timestamps import parse_timestamp
 from functions.errors import (
     ConfigurationError,
     ConflictError,

@@ -5,9 +5,9 @@ from __future__ import annotations
 from typing import Any
 
 from functions.clients.aws import translate_errors
-from functions.domain.facts import Unknown, read_or_unknown
-from functions.domain.outdated import Launch, Launches
-from functions.domain.resources import Group, LaunchOption, TemplateVersion
+from functions.domain.disruption.outdated import Launch, Launches
+from functions.domain.machine.facts import Unknown, read_or_unknown
+from functions.domain.objects.resources import Group, LaunchOption, TemplateVersion
 from functions.errors import RetryableError
 
 _PARAMETER = "resolve:ssm:"

@@ -13,7 +13,7 @@ from typing import Any
 from botocore.exceptions import ClientError
 
 from functions.clients.aws import error_code, translate_errors
-from functions.domain.resources import InstanceId, Target, instance_id
+from functions.domain.objects.resources import InstanceId, Target, instance_id
 from functions.errors import ConfigurationError, RetryableError
 
 # Error codes for target groups, and for classic load balancers and their instances (API references,

@@ -8,7 +8,7 @@ from botocore.exceptions import ClientError
 
 from functions.clients.aws import error_code, translate_errors
 from functions.clients.kubernetes_api import Credentials
-from functions.domain.resources import InstanceId, instance_id
+from functions.domain.objects.resources import InstanceId, instance_id
 from functions.errors import ConfigurationError, FailureKind
 
 

@@ -9,11 +9,11 @@ from typing import Any
 
 from functions.clients.kubernetes_api import ApiError, KubernetesApi
 from functions.clients.workloads import condition
-from functions.domain.known_lines import without_secrets
-from functions.domain.printable import printable
-from functions.domain.resources import Pod
-from functions.domain.sandboxes import PAST_SANDBOX, PodEvent
-from functions.domain.timestamps import parse_timestamp
+from functions.domain.machine.known_lines import without_secrets
+from functions.domain.machine.sandboxes import PAST_SANDBOX, PodEvent
+from functions.domain.objects.printable import printable
+from functions.domain.objects.resources import Pod
+from functions.domain.objects.timestamps import parse_timestamp
 
 # The kubelet sets this when the sandbox exists and has its network (Kubernetes, "Pod Lifecycle").
 _HAS_SANDBOX = "PodReadyToStartContainers"

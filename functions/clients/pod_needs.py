@@ -7,8 +7,8 @@ from collections.abc import Iterator, Mapping
 from typing import Any
 
 from functions.clients.kubernetes_api import resources_of
-from functions.domain.node_selectors import Requirement
-from functions.domain.pod_needs import AntiAffinity, HostPort, Resources
+from functions.domain.objects.node_selectors import Requirement
+from functions.domain.objects.pod_needs import AntiAffinity, HostPort, Resources
 
 _REQUIRED = "requiredDuringSchedulingIgnoredDuringExecution"
 Raw = Mapping[str, Any]

@@ -13,8 +13,8 @@ from typing import Any, TypeVar
 
 from functions.clients.kubernetes_api import PARALLEL, KubernetesApi, NotFoundError
 from functions.clients.workloads import condition, controller_of
-from functions.domain.pod_marks import MARK_REASON, Sibling
-from functions.domain.resources import Pod
+from functions.domain.machine.pod_marks import MARK_REASON, Sibling
+from functions.domain.objects.resources import Pod
 from functions.errors import ConflictError, RetryableError
 
 _MOST_SEARCHED = 300

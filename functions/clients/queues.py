@@ -10,7 +10,7 @@ from typing import Any
 
 from functions.clients.aws import translate_errors
 from functions.clients.received_messages import ReceivedMessages
-from functions.domain.requests import QueuedRequest, ReconcileRequest, next_tick
+from functions.domain.objects.requests import QueuedRequest, ReconcileRequest, next_tick
 from functions.errors import RetryableError
 
 # SQS accepts at most 10 messages in one request.

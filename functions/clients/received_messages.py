@@ -7,8 +7,8 @@ from datetime import timedelta
 from typing import Any
 
 from functions.clients.aws import translate_errors
-from functions.domain.requests import ReconcileRequest
-from functions.domain.resources import InstanceId
+from functions.domain.objects.requests import ReconcileRequest
+from functions.domain.objects.resources import InstanceId
 from functions.errors import PermanentError, RetryableError
 
 

@@ -6,7 +6,7 @@ import json
 from typing import Any
 
 from functions.clients.aws import translate_errors
-from functions.domain.requests import CORDON_FIELD, ReconcileRequest
+from functions.domain.objects.requests import CORDON_FIELD, ReconcileRequest
 from functions.errors import RetryableError
 
 

@@ -13,10 +13,10 @@ from datetime import datetime
 from typing import Any
 
 from functions.clients.aws import translate_errors
-from functions.domain.alerts import WARNING, AlertAttributes, AlertMessage
-from functions.domain.printable import command_line, printable, printable_lines
-from functions.domain.resources import instance_id
-from functions.domain.urgency import incident_of, urgency_of
+from functions.domain.alerts.messages import WARNING, AlertAttributes, AlertMessage
+from functions.domain.alerts.urgency import incident_of, urgency_of
+from functions.domain.objects.printable import command_line, printable, printable_lines
+from functions.domain.objects.resources import instance_id
 from functions.events.chat_text import chat_text, chat_title, first_lines, without_brackets
 from functions.events.pages import as_alarm, pager_topic
 

@@ -37,12 +37,12 @@ from functions.clients.command_answers import (
     read_snapshot,
     read_state,
 )
-from functions.domain.etcd import Etcd, EtcdMember, RunningSnapshot, Snapshot
-from functions.domain.known_lines import without_secrets
-from functions.domain.rehearsal import Rehearsal, RehearsalReport
-from functions.domain.resources import InstanceId
-from functions.domain.restore import Action, MachineState
-from functions.domain.upkeep import Report, Task
+from functions.domain.etcd.members import Etcd, EtcdMember, RunningSnapshot, Snapshot
+from functions.domain.etcd.rehearsal import Rehearsal, RehearsalReport
+from functions.domain.etcd.restore import Action, MachineState
+from functions.domain.etcd.upkeep import Report, Task
+from functions.domain.machine.known_lines import without_secrets
+from functions.domain.objects.resources import InstanceId
 from functions.errors import ConfigurationError, PermanentError, RetryableError
 
 _UPKEEP = ("status", *(task.value for task in Task))

@@ -11,7 +11,7 @@ from collections.abc import Collection
 from contextlib import ExitStack
 from threading import BoundedSemaphore
 
-from functions.domain.silent_hosts import PROBE_TIMEOUT_S, Probe
+from functions.domain.machine.silent_hosts import PROBE_TIMEOUT_S, Probe
 
 # A Lambda function may have 1,024 open files, and the other passes of its batch need some too.
 AT_ONCE = 700

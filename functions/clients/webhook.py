@@ -12,7 +12,7 @@ from typing import Any
 import urllib3
 
 from functions.clients.aws import translate_errors
-from functions.domain.printable import excerpt
+from functions.domain.objects.printable import excerpt
 from functions.errors import PermanentError, RetryableError
 
 _TIMEOUT_S = 5.0

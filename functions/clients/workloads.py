@@ -8,10 +8,10 @@ from typing import Any
 
 from functions.clients.evictions import budgets_of, list_budgets, selects
 from functions.clients.kubernetes_api import ApiError, KubernetesApi
-from functions.domain.node_selectors import NodeSelector, Requirement
-from functions.domain.printable import printable
-from functions.domain.resources import Pod, Toleration
-from functions.domain.volumes import Volume
+from functions.domain.disruption.volumes import Volume
+from functions.domain.objects.node_selectors import NodeSelector, Requirement
+from functions.domain.objects.printable import printable
+from functions.domain.objects.resources import Pod, Toleration
 from functions.errors import ConfigurationError
 
 FINISHED_PHASES = frozenset({"Succeeded", "Failed"})

@@ -10,7 +10,7 @@ from typing import Any
 from botocore.exceptions import ClientError
 
 from functions.clients.aws import error_code, read_pages, translate_errors
-from functions.domain.zones import ShiftKind, ZonalShift
+from functions.domain.disruption.zones import ShiftKind, ZonalShift
 
 _SERVICE = "Application Recovery Controller"
 # Regrow knows its own shifts by their comments.

@@ -6,8 +6,8 @@ from collections.abc import Iterable, Sequence
 from ipaddress import ip_address
 from urllib.parse import urlsplit
 
-from functions.domain.facts import Unknown, read_or_unknown
-from functions.domain.resources import Instance, InstanceState, Node
+from functions.domain.machine.facts import Unknown, read_or_unknown
+from functions.domain.objects.resources import Instance, InstanceState, Node
 from functions.errors import FailureKind
 from functions.reconcile.cluster_snapshot import ClusterSnapshot, control_planes
 from functions.reconcile.ports import Ports

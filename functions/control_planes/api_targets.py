@@ -8,9 +8,9 @@ from functools import partial
 from typing import Literal
 
 from functions.control_planes.observe_etcd import ControlPlaneProbe
-from functions.domain import quorum
-from functions.domain.facts import Unknown, read_or_unknown
-from functions.domain.resources import REGISTER_PROCESS, Group, InstanceId, InstanceState
+from functions.domain.etcd import quorum
+from functions.domain.machine.facts import Unknown, read_or_unknown
+from functions.domain.objects.resources import REGISTER_PROCESS, Group, InstanceId, InstanceState
 from functions.errors import ConfigurationError, RetryableError
 from functions.reconcile.observe import read_restrictions
 from functions.reconcile.ports import Ports

@@ -11,20 +11,20 @@ from datetime import datetime, timedelta
 from functools import partial
 
 from functions.control_planes import broken_rules as broken
-from functions.domain.alert_texts import DAY
-from functions.domain.alerts import MUST_LAST, Finding
-from functions.domain.control_plane import ControlPlaneState
-from functions.domain.facts import Unknown, read_or_unknown
-from functions.domain.planned_reboots import PLANNED_WORK_ENDS_WITHIN
-from functions.domain.policy import Policy
-from functions.domain.repair_policy import (
+from functions.domain.alerts.alert_texts import DAY
+from functions.domain.alerts.messages import MUST_LAST, Finding
+from functions.domain.etcd.control_plane import ControlPlaneState
+from functions.domain.machine.facts import Unknown, read_or_unknown
+from functions.domain.machine.planned_reboots import PLANNED_WORK_ENDS_WITHIN
+from functions.domain.objects.resources import Group, InstanceId, InstanceState
+from functions.domain.policy.policy import Policy
+from functions.domain.policy.repair_policy import (
     MEMBER_DOWN,
     RepairPolicy,
     RepairRecord,
     Symptom,
     repair_policy_of,
 )
-from functions.domain.resources import Group, InstanceId, InstanceState
 from functions.reconcile.cluster_snapshot import ClusterSnapshot
 from functions.reconcile.execute import PassResult
 from functions.reconcile.notify import notify_of

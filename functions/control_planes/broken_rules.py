@@ -9,13 +9,13 @@ from __future__ import annotations
 from collections.abc import Collection
 from datetime import datetime, timedelta
 
-from functions.domain.alerts import AlertAttributes, AlertKind, AlertMessage
-from functions.domain.control_plane import ControlPlaneState
-from functions.domain.durations import duration_text
-from functions.domain.etcd import Etcd
-from functions.domain.printable import command_line
-from functions.domain.repair_policy import MEMBER_DOWN, RepairAction, RepairRecord
-from functions.domain.resources import InstanceId
+from functions.domain.alerts.messages import AlertAttributes, AlertKind, AlertMessage
+from functions.domain.etcd.control_plane import ControlPlaneState
+from functions.domain.etcd.members import Etcd
+from functions.domain.objects.durations import duration_text
+from functions.domain.objects.printable import command_line
+from functions.domain.objects.resources import InstanceId
+from functions.domain.policy.repair_policy import MEMBER_DOWN, RepairAction, RepairRecord
 
 _DAY = timedelta(days=1)
 

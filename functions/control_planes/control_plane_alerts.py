@@ -11,15 +11,12 @@ from functions.control_planes.control_plane_findings import (
     status_unknown,
 )
 from functions.control_planes.stored_snapshots import newest_snapshots
-from functions.domain import quorum, restore_texts
-from functions.domain.alerts import MUST_LAST, Finding
-from functions.domain.control_plane import ControlPlaneState
-from functions.domain.etcd import Etcd
-from functions.domain.facts import Unknown, read_or_unknown
-from functions.domain.policy import RestoreMode
-from functions.domain.requests import ReconcileRequest
-from functions.domain.resources import InstanceState
-from functions.domain.restore import (
+from functions.domain.alerts import restore_texts
+from functions.domain.alerts.messages import MUST_LAST, Finding
+from functions.domain.etcd import quorum
+from functions.domain.etcd.control_plane import ControlPlaneState
+from functions.domain.etcd.members import Etcd
+from functions.domain.etcd.restore import (
     AUTOMATIC_WAIT,
     REPLACED_WITHIN,
     Evidence,
@@ -27,7 +24,11 @@ from functions.domain.restore import (
     Obstacle,
     Restore,
 )
-from functions.domain.upkeep import Upkeep
+from functions.domain.etcd.upkeep import Upkeep
+from functions.domain.machine.facts import Unknown, read_or_unknown
+from functions.domain.objects.requests import ReconcileRequest
+from functions.domain.objects.resources import InstanceState
+from functions.domain.policy.policy import RestoreMode
 from functions.reconcile.execute import Failure, PassResult
 from functions.reconcile.instance_pass import MAX_ATTEMPTS
 from functions.reconcile.notify import notify_if_lasting, notify_of

@@ -7,12 +7,13 @@ from __future__ import annotations
 
 from datetime import timedelta
 
-from functions.domain import alert_texts, quorum
-from functions.domain.alerts import FAILING_FOR, MUST_LAST, Finding
-from functions.domain.control_plane import ControlPlaneState
-from functions.domain.etcd import Etcd, EtcdMember, StoredSnapshot
-from functions.domain.facts import Unknown
-from functions.domain.resources import InstanceState
+from functions.domain.alerts import alert_texts
+from functions.domain.alerts.messages import FAILING_FOR, MUST_LAST, Finding
+from functions.domain.etcd import quorum
+from functions.domain.etcd.control_plane import ControlPlaneState
+from functions.domain.etcd.members import Etcd, EtcdMember, StoredSnapshot
+from functions.domain.machine.facts import Unknown
+from functions.domain.objects.resources import InstanceState
 from functions.reconcile.cluster_snapshot import ClusterSnapshot
 from functions.settings import Settings
 

@@ -62,11 +62,11 @@ from functions.control_planes.rehearsal.rehearsal_pass import Rehearser
 from functions.control_planes.restore.restore_pass import continue_restore, recover_if_lost
 from functions.control_planes.restore.restore_steps import Restorer
 from functions.control_planes.upkeep.upkeep_pass import read_dates, run_upkeep
-from functions.domain.assess import Verdict, VerdictKind, assess
-from functions.domain.control_plane import ControlPlaneState
-from functions.domain.ending import Voters
-from functions.domain.etcd import Etcd
-from functions.domain.facts import (
+from functions.domain.etcd.control_plane import ControlPlaneState
+from functions.domain.etcd.ending import Voters
+from functions.domain.etcd.members import Etcd
+from functions.domain.machine.assess import Verdict, VerdictKind, assess
+from functions.domain.machine.facts import (
     Absent,
     Facts,
     ManagedGroups,
@@ -74,9 +74,16 @@ from functions.domain.facts import (
     Unknown,
     read_or_unknown,
 )
-from functions.domain.interruptions import effective_notice
-from functions.domain.requests import ALL_CONTROL_PLANES, QueuedRequest, ReconcileRequest
-from functions.domain.resources import Group, GroupInstance, Instance, InstanceId, Role, Transition
+from functions.domain.machine.interruptions import effective_notice
+from functions.domain.objects.requests import ALL_CONTROL_PLANES, QueuedRequest, ReconcileRequest
+from functions.domain.objects.resources import (
+    Group,
+    GroupInstance,
+    Instance,
+    InstanceId,
+    Role,
+    Transition,
+)
 from functions.errors import ConfigurationError, RetryableError
 from functions.reconcile.cluster_snapshot import (
     ClusterSnapshot,

@@ -10,12 +10,12 @@ from __future__ import annotations
 from datetime import datetime, timedelta
 
 from functions.control_planes.observe_etcd import ControlPlaneProbe
-from functions.domain.alert_texts import DAY, sentence
-from functions.domain.alerts import THE_CLUSTER, AlertAttributes, AlertMessage, Recurrence
-from functions.domain.ending import Hold, Needed, unready_target
-from functions.domain.renewal import Refresh
-from functions.domain.resources import REFRESH_PROCESS, Group
-from functions.domain.restrictions import resume_command
+from functions.domain.alerts.alert_texts import DAY, sentence
+from functions.domain.alerts.messages import THE_CLUSTER, AlertAttributes, AlertMessage, Recurrence
+from functions.domain.etcd.ending import Hold, Needed, unready_target
+from functions.domain.machine.restrictions import resume_command
+from functions.domain.objects.resources import REFRESH_PROCESS, Group
+from functions.domain.policy.renewal import Refresh
 from functions.errors import ConfigurationError, RetryableError
 from functions.reconcile.execute import PassResult
 from functions.reconcile.notify import notify

@@ -10,8 +10,8 @@ from datetime import datetime, timedelta
 from functools import partial
 
 from functions.control_planes.observe_etcd import ControlPlaneProbe
-from functions.domain.alert_texts import HOUR, sentence
-from functions.domain.alerts import (
+from functions.domain.alerts.alert_texts import HOUR, sentence
+from functions.domain.alerts.messages import (
     FAILING_FOR,
     THE_CLUSTER,
     AlertAttributes,
@@ -19,10 +19,10 @@ from functions.domain.alerts import (
     Finding,
     Recurrence,
 )
-from functions.domain.ending import Hold, Needed, Voters
-from functions.domain.facts import Unknown, read_or_unknown
-from functions.domain.lifecycle_hooks import longest_drain
-from functions.domain.resources import Group, InstanceId, Transition
+from functions.domain.etcd.ending import Hold, Needed, Voters
+from functions.domain.machine.facts import Unknown, read_or_unknown
+from functions.domain.objects.lifecycle_hooks import longest_drain
+from functions.domain.objects.resources import Group, InstanceId, Transition
 from functions.reconcile.notify import notify_of
 from functions.reconcile.ports import Ports
 from functions.settings import Settings

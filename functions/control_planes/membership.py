@@ -5,11 +5,11 @@ from __future__ import annotations
 from collections.abc import Collection, Iterable, Mapping
 from functools import partial
 
-from functions.domain.control_plane import ControlPlaneState
-from functions.domain.etcd import Etcd
-from functions.domain.facts import read_or_unknown
-from functions.domain.membership import NEVER, Member, Membership, confirmed
-from functions.domain.resources import Instance, InstanceId, InstanceState, Role
+from functions.domain.etcd.control_plane import ControlPlaneState
+from functions.domain.etcd.members import Etcd
+from functions.domain.etcd.membership import NEVER, Member, Membership, confirmed
+from functions.domain.machine.facts import read_or_unknown
+from functions.domain.objects.resources import Instance, InstanceId, InstanceState, Role
 from functions.reconcile.ports import Ports
 
 

@@ -14,15 +14,15 @@ from functools import cached_property, partial
 
 from functions.control_planes.observe_protected import as_protected, link_protected_members
 from functions.control_planes.outsiders import read_outsiders
-from functions.domain import quorum
-from functions.domain.control_plane import ControlPlaneState
-from functions.domain.ending import Voters
-from functions.domain.etcd import Etcd, MemberLink, link_members
-from functions.domain.facts import Unknown, read_or_unknown
-from functions.domain.join_records import Admission
-from functions.domain.membership import Membership
-from functions.domain.policy import Policy
-from functions.domain.resources import Group, Instance, InstanceId, InstanceState, Role
+from functions.domain.etcd import quorum
+from functions.domain.etcd.control_plane import ControlPlaneState
+from functions.domain.etcd.ending import Voters
+from functions.domain.etcd.members import Etcd, MemberLink, link_members
+from functions.domain.etcd.membership import Membership
+from functions.domain.machine.facts import Unknown, read_or_unknown
+from functions.domain.objects.join_records import Admission
+from functions.domain.objects.resources import Group, Instance, InstanceId, InstanceState, Role
+from functions.domain.policy.policy import Policy
 from functions.reconcile.cluster_snapshot import ClusterSnapshot, control_planes
 from functions.reconcile.ports import Ports
 from functions.settings import Settings

@@ -7,11 +7,11 @@ from dataclasses import replace
 from datetime import datetime
 
 from functions.control_planes.protected_members import ProtectedMachines
-from functions.domain.control_plane import ControlPlaneState
-from functions.domain.etcd import API_SERVER, Etcd, EtcdMember, MemberLink
-from functions.domain.facts import Unknown, read_or_unknown
-from functions.domain.join_records import Admission
-from functions.domain.resources import RUNNING_STATES, Instance, InstanceId, InstanceState
+from functions.domain.etcd.control_plane import ControlPlaneState
+from functions.domain.etcd.members import API_SERVER, Etcd, EtcdMember, MemberLink
+from functions.domain.machine.facts import Unknown, read_or_unknown
+from functions.domain.objects.join_records import Admission
+from functions.domain.objects.resources import RUNNING_STATES, Instance, InstanceId, InstanceState
 from functions.reconcile.cluster_snapshot import ClusterSnapshot, control_planes
 from functions.reconcile.ports import Ports
 

@@ -7,8 +7,8 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 
-from functions.domain.instance_profiles import AllowedProfiles
-from functions.domain.resources import Instance, InstanceId, InstanceState, Role
+from functions.domain.objects.resources import Instance, InstanceId, InstanceState, Role
+from functions.domain.policy.instance_profiles import AllowedProfiles
 from functions.reconcile.ports import Ports
 
 

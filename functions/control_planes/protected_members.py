@@ -14,9 +14,9 @@ from collections.abc import Collection, Iterable, Mapping
 from dataclasses import dataclass
 from datetime import datetime
 
-from functions.domain.etcd import EtcdMember, MemberLink, StaticPod
-from functions.domain.facts import InstanceRecord, Unknown
-from functions.domain.resources import Instance, InstanceId, InstanceState, Node, Role
+from functions.domain.etcd.members import EtcdMember, MemberLink, StaticPod
+from functions.domain.machine.facts import InstanceRecord, Unknown
+from functions.domain.objects.resources import Instance, InstanceId, InstanceState, Node, Role
 
 
 def may_run(instance: Instance, member: EtcdMember, first_seen: datetime | None) -> bool:

@@ -11,10 +11,10 @@ from functools import partial
 
 from functions.control_planes.observe_etcd import ControlPlaneProbe
 from functions.control_planes.observe_protected import member_key
-from functions.domain.control_plane import ControlPlaneState
-from functions.domain.etcd import Etcd
-from functions.domain.facts import InstanceRecord, read_or_unknown
-from functions.domain.resources import STANDALONE, Instance, InstanceState, Role
+from functions.domain.etcd.control_plane import ControlPlaneState
+from functions.domain.etcd.members import Etcd
+from functions.domain.machine.facts import InstanceRecord, read_or_unknown
+from functions.domain.objects.resources import STANDALONE, Instance, InstanceState, Role
 from functions.errors import ConfigurationError, RetryableError
 from functions.reconcile.cluster_snapshot import ClusterSnapshot
 from functions.reconcile.ports import Ports

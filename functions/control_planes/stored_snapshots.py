@@ -5,10 +5,10 @@ from __future__ import annotations
 from collections.abc import Sequence
 from datetime import datetime
 
-from functions.domain.etcd import StoredSnapshot
-from functions.domain.frequent_snapshots import usable
-from functions.domain.lasting_snapshots import may_have_expired
-from functions.domain.snapshots import Offer, PassedOver
+from functions.domain.etcd.frequent_snapshots import usable
+from functions.domain.etcd.lasting_snapshots import may_have_expired
+from functions.domain.etcd.members import StoredSnapshot
+from functions.domain.etcd.snapshots import Offer, PassedOver
 from functions.reconcile.ports import Table
 
 # So many of each kind are looked at if the newest snapshot will not do.

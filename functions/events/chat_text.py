@@ -10,7 +10,7 @@ from __future__ import annotations
 import html
 import re
 
-from functions.domain.printable import printable, printable_lines
+from functions.domain.objects.printable import printable, printable_lines
 
 _MARKUP = re.compile(
     r"""

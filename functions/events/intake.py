@@ -9,7 +9,7 @@ from collections import defaultdict
 from collections.abc import Callable, Sequence
 from hashlib import sha256
 
-from functions.domain.requests import QueuedRequest, ReconcileRequest, merge_requests
+from functions.domain.objects.requests import QueuedRequest, ReconcileRequest, merge_requests
 from functions.errors import ConfigurationError, PermanentError, RetryableError
 from functions.events.parse import EventRequest, IgnoredEvent, read_message
 from functions.reconcile.ports import Journal, Queues

@@ -22,10 +22,10 @@ from dataclasses import dataclass
 from datetime import UTC, timedelta
 from typing import Any
 
-from functions.domain.notice import REBALANCE_VALID_FOR, SPOT_NOTICE, Cause, Notice
-from functions.domain.requests import ALL_ZONES, ReconcileRequest
-from functions.domain.resources import InstanceId, Transition, instance_id
-from functions.domain.timestamps import parse_timestamp
+from functions.domain.objects.notice import REBALANCE_VALID_FOR, SPOT_NOTICE, Cause, Notice
+from functions.domain.objects.requests import ALL_ZONES, ReconcileRequest
+from functions.domain.objects.resources import InstanceId, Transition, instance_id
+from functions.domain.objects.timestamps import parse_timestamp
 
 LAUNCH_ACTION = "EC2 Instance-launch Lifecycle Action"
 TERMINATE_ACTION = "EC2 Instance-terminate Lifecycle Action"

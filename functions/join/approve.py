@@ -29,8 +29,14 @@ from functools import cached_property, partial
 from itertools import chain
 from typing import Any, TypeVar
 
-from functions.domain.facts import Absent, InstanceRecord, ManagedGroups, Unknown, read_or_unknown
-from functions.domain.join_records import (
+from functions.domain.machine.facts import (
+    Absent,
+    InstanceRecord,
+    ManagedGroups,
+    Unknown,
+    read_or_unknown,
+)
+from functions.domain.objects.join_records import (
     BOOTSTRAP_USER_PREFIX,
     CLIENT_SIGNER,
     NODE_USER_PREFIX,
@@ -39,7 +45,7 @@ from functions.domain.join_records import (
     Approval,
     JoinRecord,
 )
-from functions.domain.resources import (
+from functions.domain.objects.resources import (
     RUNNING_STATES,
     STANDALONE,
     Group,

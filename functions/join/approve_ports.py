@@ -7,9 +7,9 @@ from dataclasses import dataclass
 from datetime import datetime
 from typing import Protocol
 
-from functions.domain.facts import Absent, InstanceRecord
-from functions.domain.join_records import Approval, Invitation, JoinRecord
-from functions.domain.resources import Group, Instance, InstanceId, Node
+from functions.domain.machine.facts import Absent, InstanceRecord
+from functions.domain.objects.join_records import Approval, Invitation, JoinRecord
+from functions.domain.objects.resources import Group, Instance, InstanceId, Node
 from functions.join.certificate_request import CertificateRequest
 from functions.join.issued_certificate import Certificate
 

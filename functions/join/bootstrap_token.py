@@ -11,8 +11,8 @@ from collections.abc import Callable
 from dataclasses import dataclass, field
 from datetime import datetime, timedelta
 
-from functions.domain.join_records import TOKEN_GROUPS
-from functions.domain.resources import InstanceId, Role
+from functions.domain.objects.join_records import TOKEN_GROUPS
+from functions.domain.objects.resources import InstanceId, Role
 
 TOKEN_LIFE = timedelta(minutes=15)
 _ALPHABET = string.ascii_lowercase + string.digits

@@ -15,8 +15,8 @@ from dataclasses import dataclass, replace
 from datetime import datetime, timedelta
 from ipaddress import ip_address
 
-from functions.domain.facts import Absent, Unknown
-from functions.domain.join_records import (
+from functions.domain.machine.facts import Absent, Unknown
+from functions.domain.objects.join_records import (
     AUTHENTICATED_GROUP,
     BOOTSTRAPPERS_GROUP,
     NODES_GROUP,
@@ -26,7 +26,7 @@ from functions.domain.join_records import (
     JoinRecord,
     JoinState,
 )
-from functions.domain.resources import (
+from functions.domain.objects.resources import (
     RUNNING_STATES,
     STANDALONE,
     Group,

@@ -11,7 +11,7 @@ import re
 from collections.abc import Iterable
 from ipaddress import ip_address
 
-from functions.domain.resources import Instance
+from functions.domain.objects.resources import Instance
 from functions.join.pkcs10 import DNS_NAME, IP_ADDRESS, GeneralName
 
 _LONGEST_SHOWN = 80

@@ -30,17 +30,17 @@ from dataclasses import dataclass, replace
 from datetime import datetime, timedelta
 from typing import Any
 
-from functions.domain.ended_joins import revoked_before_expiry
-from functions.domain.facts import Absent, Unknown, read_or_unknown
-from functions.domain.instance_profiles import profile_name
-from functions.domain.join_records import (
+from functions.domain.etcd.ended_joins import revoked_before_expiry
+from functions.domain.machine.facts import Absent, Unknown, read_or_unknown
+from functions.domain.objects.join_records import (
     NODE_REGISTERED,
     TOKEN_GROUPS,
     Invitation,
     JoinRecord,
     JoinState,
 )
-from functions.domain.resources import Instance, InstanceId, Role, instance_id
+from functions.domain.objects.resources import Instance, InstanceId, Role, instance_id
+from functions.domain.policy.instance_profiles import profile_name
 from functions.errors import ConfigurationError, ConflictError, PermanentError, RetryableError
 from functions.join.bootstrap_token import BootstrapToken, Choose, generate_token, redacted
 from functions.join.bundle import JoinBundle

@@ -12,10 +12,10 @@ from dataclasses import dataclass
 from datetime import datetime
 from typing import Protocol
 
-from functions.domain.facts import Absent
-from functions.domain.join_records import Admission, Approval, Invitation, JoinRecord
-from functions.domain.resources import Group, Instance, InstanceId, Node
-from functions.domain.restore import Restore
+from functions.domain.etcd.restore import Restore
+from functions.domain.machine.facts import Absent
+from functions.domain.objects.join_records import Admission, Approval, Invitation, JoinRecord
+from functions.domain.objects.resources import Group, Instance, InstanceId, Node
 from functions.join.bootstrap_token import BootstrapToken
 from functions.join.bundle import ApiServer, JoinBundle
 

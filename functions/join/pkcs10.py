@@ -17,7 +17,7 @@ from collections.abc import Iterator
 from dataclasses import dataclass
 from hashlib import sha256
 
-from functions.domain.join_records import NODE_USER_PREFIX, NODES_GROUP
+from functions.domain.objects.join_records import NODE_USER_PREFIX, NODES_GROUP
 
 # Bytes of PEM. A kubelet's request has about 500, or about 1700 with RSA 4096.
 LONGEST = 8192

@@ -13,10 +13,10 @@ from __future__ import annotations
 from dataclasses import dataclass
 from datetime import datetime, timedelta
 
-from functions.domain.facts import Absent, Unknown
-from functions.domain.image_versions import version_skew
-from functions.domain.instance_profiles import AllowedProfiles, may_still_appear
-from functions.domain.join_records import (
+from functions.domain.etcd.restore import Restore
+from functions.domain.machine.facts import Absent, Unknown
+from functions.domain.machine.image_versions import version_skew
+from functions.domain.objects.join_records import (
     NODE_REGISTERED,
     Admission,
     Approval,
@@ -24,8 +24,7 @@ from functions.domain.join_records import (
     JoinRecord,
     JoinState,
 )
-from functions.domain.policy import Policy
-from functions.domain.resources import (
+from functions.domain.objects.resources import (
     ROLE_TAG,
     RUNNING_STATES,
     STANDALONE,
@@ -38,7 +37,8 @@ from functions.domain.resources import (
     Role,
     instance_of_provider_id,
 )
-from functions.domain.restore import Restore
+from functions.domain.policy.instance_profiles import AllowedProfiles, may_still_appear
+from functions.domain.policy.policy import Policy
 from functions.join.bundle import ApiServer
 
 KUBEADM_GROUP = "system:bootstrappers:kubeadm:default-node-token"

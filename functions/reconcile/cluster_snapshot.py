@@ -15,18 +15,11 @@ from hashlib import sha256
 from itertools import chain
 from typing import TypeVar
 
-from functions.domain.circuit_breaker import (
-    GIVEN_UP_AFTER,
-    OPEN_FOR,
-    CircuitBreaker,
-    ClusterHealth,
-    InstanceHealth,
-    Limits,
-    find_open_breakers,
-)
-from functions.domain.confirmed_conditions import ConditionRecord, Report, reports_of
-from functions.domain.etcd import ETCD, StaticPod
-from functions.domain.facts import (
+from functions.domain.disruption.other_workers import Workers
+from functions.domain.disruption.zones import ZoneRecord
+from functions.domain.etcd.members import ETCD, StaticPod
+from functions.domain.machine.confirmed_conditions import ConditionRecord, Report, reports_of
+from functions.domain.machine.facts import (
     Absent,
     Case,
     Facts,
@@ -37,21 +30,19 @@ from functions.domain.facts import (
     Unknown,
     read_or_unknown,
 )
-from functions.domain.health import (
+from functions.domain.machine.health import (
     CONDITION_VALID_FOR,
     clock_offset,
     find_problem,
     problem_conditions,
 )
-from functions.domain.interruptions import open_unmanaged_nodes, workers_that_can_take_pods
-from functions.domain.join_records import Invitation, JoinRecord
-from functions.domain.node_matching import match_nodes, possible_node
-from functions.domain.notice import Cause, Notice, ScheduledEvent
-from functions.domain.pause_settings import pauses_of
-from functions.domain.placement import Workers
-from functions.domain.policy import Policy
-from functions.domain.repair_policy import FailedStatusCheck, RepairAction, RepairRecord, rebooting
-from functions.domain.resources import (
+from functions.domain.machine.interruptions import open_unmanaged_nodes, workers_that_can_take_pods
+from functions.domain.machine.node_matching import match_nodes, possible_node
+from functions.domain.machine.pause_settings import pauses_of
+from functions.domain.machine.restrictions import Restrictions
+from functions.domain.objects.join_records import Invitation, JoinRecord
+from functions.domain.objects.notice import Cause, Notice, ScheduledEvent
+from functions.domain.objects.resources import (
     LAUNCH_PROCESS,
     PAUSE_ANNOTATION,
     STANDALONE,
@@ -64,8 +55,22 @@ from functions.domain.resources import (
     Role,
     Transition,
 )
-from functions.domain.restrictions import Restrictions
-from functions.domain.zones import ZoneRecord
+from functions.domain.policy.circuit_breaker import (
+    GIVEN_UP_AFTER,
+    OPEN_FOR,
+    CircuitBreaker,
+    ClusterHealth,
+    InstanceHealth,
+    Limits,
+    find_open_breakers,
+)
+from functions.domain.policy.policy import Policy
+from functions.domain.policy.repair_policy import (
+    FailedStatusCheck,
+    RepairAction,
+    RepairRecord,
+    rebooting,
+)
 from functions.errors import RetryableError
 from functions.reconcile.ports import Ports
 

@@ -10,19 +10,19 @@ from dataclasses import dataclass, replace
 from datetime import datetime
 from functools import cache, partial
 
-from functions.domain.assess import Verdict, VerdictKind, assess
-from functions.domain.circuit_breaker import ClusterHealth
-from functions.domain.facts import Facts, Unknown, read_or_unknown
-from functions.domain.gate import Denial, Permit, Purpose, Question
-from functions.domain.interruptions import effective_notice
-from functions.domain.outdated import Outdated, why_outdated
-from functions.domain.pod_marks import MARKS_ANNOTATION
-from functions.domain.policy import Policy
-from functions.domain.repair_policy import RepairAction
-from functions.domain.requests import ReconcileRequest
-from functions.domain.resources import Instance, Node, Role
-from functions.domain.restrictions import Restrictions
-from functions.domain.standalone import rebootable
+from functions.domain.disruption.gate import Denial, Permit, Purpose, Question
+from functions.domain.disruption.outdated import Outdated, why_outdated
+from functions.domain.disruption.standalone import rebootable
+from functions.domain.machine.assess import Verdict, VerdictKind, assess
+from functions.domain.machine.facts import Facts, Unknown, read_or_unknown
+from functions.domain.machine.interruptions import effective_notice
+from functions.domain.machine.pod_marks import MARKS_ANNOTATION
+from functions.domain.machine.restrictions import Restrictions
+from functions.domain.objects.requests import ReconcileRequest
+from functions.domain.objects.resources import Instance, Node, Role
+from functions.domain.policy.circuit_breaker import ClusterHealth
+from functions.domain.policy.policy import Policy
+from functions.domain.policy.repair_policy import RepairAction
 from functions.errors import ConfigurationError, RetryableError
 from functions.reconcile.cluster_snapshot import (
     ClusterSnapshot,

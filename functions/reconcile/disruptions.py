@@ -2,16 +2,16 @@
 
 from __future__ import annotations
 
-from functions.domain.assess import Verdict, VerdictKind
-from functions.domain.facts import Facts
-from functions.domain.gate import Disruption, Purpose
-from functions.domain.notice import Cause
-from functions.domain.places import Fate
-from functions.domain.policy import Policy
-from functions.domain.renewal import Renewal
-from functions.domain.repair_policy import MEMBER_DOWN, RepairAction
-from functions.domain.resources import NO_SANDBOX, Node, Role
-from functions.domain.standalone import rebootable
+from functions.domain.disruption.gate import Disruption, Purpose
+from functions.domain.disruption.standalone import rebootable
+from functions.domain.machine.assess import Verdict, VerdictKind
+from functions.domain.machine.facts import Facts
+from functions.domain.machine.unplaced_pods import Fate
+from functions.domain.objects.notice import Cause
+from functions.domain.objects.resources import NO_SANDBOX, Node, Role
+from functions.domain.policy.policy import Policy
+from functions.domain.policy.renewal import Renewal
+from functions.domain.policy.repair_policy import MEMBER_DOWN, RepairAction
 from functions.reconcile.plan import Cordon, Plan, RebootInstance, ReplaceInstance
 
 

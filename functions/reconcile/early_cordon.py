@@ -10,9 +10,9 @@ from __future__ import annotations
 from collections.abc import Callable
 from datetime import datetime
 
-from functions.domain.assess import VerdictKind
-from functions.domain.requests import ReconcileRequest
-from functions.domain.resources import Node
+from functions.domain.machine.assess import VerdictKind
+from functions.domain.objects.requests import ReconcileRequest
+from functions.domain.objects.resources import Node
 from functions.errors import ConfigurationError, RetryableError
 from functions.reconcile.decision import Decision, decide
 from functions.reconcile.execute import CompletedStep, PassResult

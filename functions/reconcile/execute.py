@@ -7,9 +7,9 @@ from dataclasses import dataclass, replace
 from datetime import datetime, timedelta
 from typing import assert_never
 
-from functions.domain.facts import Facts, Unknown
-from functions.domain.gate import Permit
-from functions.domain.resources import Node
+from functions.domain.disruption.gate import Permit
+from functions.domain.machine.facts import Facts, Unknown
+from functions.domain.objects.resources import Node
 from functions.errors import ConfigurationError, FailureKind, RefusedError, RetryableError
 from functions.reconcile.plan import (
     IMMEDIATELY,
@@ -86,6 +86,7 @@ from functions.reconcile.steps import (
     node,
     repair,
     snapshots,
+    terminate,
     volumes,
 )
 from functions.reconcile.steps.alerts import WatchedAlerts
@@ -368,7 +369,7 @@ def _run_step(
         case RebootInstance():
             repair.reboot(step, _required(permit), facts, ports, settings, at=at)
         case ReplaceInstance():
-            return repair.replace(step, _required(permit), facts, ports, settings, at=at)
+            return terminate.replace(step, _required(permit), facts, ports, settings, at=at)
         case AlertUnrepairable():
             return repair.alert_unrepairable(step, ports, at=at)
         case Requeue():

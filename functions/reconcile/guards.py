@@ -8,16 +8,20 @@ from __future__ import annotations
 from dataclasses import dataclass
 from datetime import datetime, timedelta
 
-from functions.domain.alert_texts import action_postponed, sentence
-from functions.domain.alerts import AlertMessage, NodeEvent
-from functions.domain.assess import Verdict, VerdictKind, claimed_roles
-from functions.domain.circuit_breaker import LEASES_SCOPE, ClusterHealth, exceeded_limit
-from functions.domain.facts import Facts, ManagedGroups, StoredState, Unknown
-from functions.domain.gate import Denial, Disruption, Purpose, Question
-from functions.domain.interruptions import early_drain_blocker
-from functions.domain.policy import Mode, Policy
-from functions.domain.printable import command_line, listed
-from functions.domain.repair_policy import (
+from functions.domain.alerts.alert_texts import action_postponed, sentence
+from functions.domain.alerts.messages import AlertMessage, NodeEvent
+from functions.domain.disruption.gate import Denial, Disruption, Purpose, Question
+from functions.domain.disruption.standalone import rebootable
+from functions.domain.machine.assess import Verdict, VerdictKind, claimed_roles
+from functions.domain.machine.facts import Facts, ManagedGroups, StoredState, Unknown
+from functions.domain.machine.interruptions import early_drain_blocker
+from functions.domain.machine.restrictions import Restriction, Restrictions
+from functions.domain.objects.printable import command_line, listed
+from functions.domain.objects.requests import ALL_CONTROL_PLANES
+from functions.domain.objects.resources import Group, InstanceId, Node, Role, Transition
+from functions.domain.policy.circuit_breaker import LEASES_SCOPE, ClusterHealth, exceeded_limit
+from functions.domain.policy.policy import Mode, Policy
+from functions.domain.policy.repair_policy import (
     RepairAction,
     RepairPolicy,
     RepairRecord,
@@ -25,10 +29,6 @@ from functions.domain.repair_policy import (
     began_at,
     repair_policy_of,
 )
-from functions.domain.requests import ALL_CONTROL_PLANES
-from functions.domain.resources import Group, InstanceId, Node, Role, Transition
-from functions.domain.restrictions import Restriction, Restrictions
-from functions.domain.standalone import rebootable
 from functions.reconcile.plan import LATER, Plan
 from functions.reconcile.plans.stopping import LAST_MINUTES
 

@@ -10,10 +10,15 @@ from __future__ import annotations
 from collections.abc import Callable, Collection, Mapping, Sequence
 from datetime import datetime
 
-from functions.domain.alert_texts import DAY
-from functions.domain.alerts import FAILING_FOR, THE_CLUSTER, WARNING, AlertMessage, Recurrence
-from functions.domain.leases import LateLease, Lease
-from functions.domain.pod_marks import (
+from functions.domain.alerts.alert_texts import DAY
+from functions.domain.alerts.messages import (
+    FAILING_FOR,
+    THE_CLUSTER,
+    WARNING,
+    AlertMessage,
+    Recurrence,
+)
+from functions.domain.machine.pod_marks import (
     QUICK_PROBES,
     QUICK_TIMEOUT_S,
     ProbeChoice,
@@ -22,10 +27,11 @@ from functions.domain.pod_marks import (
     still_silent,
     witnesses,
 )
-from functions.domain.printable import names
-from functions.domain.requests import QueuedRequest, ReconcileRequest
-from functions.domain.resources import InstanceId
-from functions.domain.silent_hosts import KUBELET_PORT, Host, Probe
+from functions.domain.machine.silent_hosts import KUBELET_PORT, Host, Probe
+from functions.domain.objects.leases import LateLease, Lease
+from functions.domain.objects.printable import names
+from functions.domain.objects.requests import QueuedRequest, ReconcileRequest
+from functions.domain.objects.resources import InstanceId
 from functions.reconcile.notify import notify_if_lasting
 from functions.reconcile.ports import Ports
 

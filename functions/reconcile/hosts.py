@@ -9,12 +9,12 @@ from collections.abc import Collection
 from dataclasses import dataclass, replace
 from datetime import datetime, timedelta
 
-from functions.domain.circuit_breaker import CircuitBreaker
-from functions.domain.policy import Mode, Policy
-from functions.domain.repair_policy import rebooting
-from functions.domain.resources import InstanceId
-from functions.domain.silent_hosts import Host, moves_pods
-from functions.domain.zones import ZoneRecord
+from functions.domain.disruption.zones import ZoneRecord
+from functions.domain.machine.silent_hosts import Host, moves_pods
+from functions.domain.objects.resources import InstanceId
+from functions.domain.policy.circuit_breaker import CircuitBreaker
+from functions.domain.policy.policy import Mode, Policy
+from functions.domain.policy.repair_policy import rebooting
 from functions.reconcile.cluster_snapshot import ClusterSnapshot, control_planes, read_cluster
 from functions.reconcile.ports import Ports
 from functions.settings import Settings

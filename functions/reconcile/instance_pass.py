@@ -7,11 +7,16 @@ from collections.abc import Callable
 from dataclasses import replace
 from datetime import datetime, timedelta
 
-from functions.domain.assess import VerdictKind
-from functions.domain.facts import Facts, read_or_unknown
-from functions.domain.notice import Notice
-from functions.domain.requests import ALL_CONTROL_PLANES, TICK, QueuedRequest, ReconcileRequest
-from functions.domain.resources import Node
+from functions.domain.machine.assess import VerdictKind
+from functions.domain.machine.facts import Facts, read_or_unknown
+from functions.domain.objects.notice import Notice
+from functions.domain.objects.requests import (
+    ALL_CONTROL_PLANES,
+    TICK,
+    QueuedRequest,
+    ReconcileRequest,
+)
+from functions.domain.objects.resources import Node
 from functions.errors import ConfigurationError, RetryableError
 from functions.reconcile.decision import Decision, decide
 from functions.reconcile.execute import PassResult, execute, time_for_record

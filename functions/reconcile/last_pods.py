@@ -10,9 +10,9 @@ from collections.abc import Callable
 from dataclasses import replace
 from datetime import datetime, timedelta
 
-from functions.domain.facts import Facts, ManagedGroups, Unknown, read_or_unknown
-from functions.domain.requests import ReconcileRequest
-from functions.domain.resources import Node, Transition
+from functions.domain.machine.facts import Facts, ManagedGroups, Unknown, read_or_unknown
+from functions.domain.objects.requests import ReconcileRequest
+from functions.domain.objects.resources import Node, Transition
 from functions.reconcile.decision import Decision, apply_guards
 from functions.reconcile.execute import PassResult, execute, time_for_record
 from functions.reconcile.observe_ending import with_local_claims

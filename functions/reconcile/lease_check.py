@@ -14,10 +14,19 @@ from collections.abc import Callable, Collection, Mapping, Sequence
 from datetime import datetime, timedelta
 from functools import partial
 
-from functions.domain import alert_texts
-from functions.domain.alerts import FAILING_FOR, Finding
-from functions.domain.circuit_breaker import InstanceHealth
-from functions.domain.leases import (
+from functions.domain.alerts import alert_texts
+from functions.domain.alerts.messages import FAILING_FOR, Finding
+from functions.domain.disruption.zones import silent_zones
+from functions.domain.machine.pod_marks import QUICK_CHECK_EVERY
+from functions.domain.machine.silent_hosts import (
+    Probe,
+    Testimony,
+    common_cause,
+    controls_for,
+    hear_probes,
+    with_late_kubelets,
+)
+from functions.domain.objects.leases import (
     CHECK_EVERY,
     LateLease,
     Lease,
@@ -26,19 +35,10 @@ from functions.domain.leases import (
     late_leases,
     unreachable_key,
 )
-from functions.domain.pod_marks import QUICK_CHECK_EVERY
-from functions.domain.policy import Mode, Policy
-from functions.domain.requests import ALL_LEASES, ALL_ZONES, QueuedRequest, ReconcileRequest
-from functions.domain.resources import InstanceId
-from functions.domain.silent_hosts import (
-    Probe,
-    Testimony,
-    common_cause,
-    controls_for,
-    hear_probes,
-    with_late_kubelets,
-)
-from functions.domain.zones import silent_zones
+from functions.domain.objects.requests import ALL_LEASES, ALL_ZONES, QueuedRequest, ReconcileRequest
+from functions.domain.objects.resources import InstanceId
+from functions.domain.policy.circuit_breaker import InstanceHealth
+from functions.domain.policy.policy import Mode, Policy
 from functions.errors import ConfigurationError, RetryableError
 from functions.reconcile.host_check import check_hosts
 from functions.reconcile.hosts import Hosts, read_hosts

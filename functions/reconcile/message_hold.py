@@ -10,7 +10,7 @@ from __future__ import annotations
 from collections.abc import Callable, Collection
 from datetime import datetime, timedelta
 
-from functions.domain.resources import InstanceId
+from functions.domain.objects.resources import InstanceId
 from functions.errors import ConfigurationError, RetryableError
 from functions.reconcile.ports import Journal, Messages
 

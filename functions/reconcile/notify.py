@@ -13,9 +13,15 @@ from collections import defaultdict
 from dataclasses import replace
 from datetime import datetime, timedelta
 
-from functions.domain.alerts import FAILING_FOR as FAILING_FOR
-from functions.domain.alerts import MUST_LAST, AlertAttributes, AlertMessage, Finding, PendingAlert
-from functions.domain.facts import Unknown, read_or_unknown
+from functions.domain.alerts.messages import FAILING_FOR as FAILING_FOR
+from functions.domain.alerts.messages import (
+    MUST_LAST,
+    AlertAttributes,
+    AlertMessage,
+    Finding,
+    PendingAlert,
+)
+from functions.domain.machine.facts import Unknown, read_or_unknown
 from functions.errors import ConfigurationError, RetryableError
 from functions.reconcile.paging import page
 from functions.reconcile.ports import Ports

@@ -11,9 +11,8 @@ from dataclasses import replace
 from datetime import datetime, timedelta
 from itertools import product
 
-from functions.domain.assess import missing_capacity
-from functions.domain.condition_rules import may_have_rule
-from functions.domain.facts import (
+from functions.domain.machine.assess import missing_capacity
+from functions.domain.machine.facts import (
     Absent,
     Facts,
     InstanceRecord,
@@ -24,13 +23,12 @@ from functions.domain.facts import (
     is_right_region,
     read_or_unknown,
 )
-from functions.domain.health import find_problem
-from functions.domain.interruptions import (
+from functions.domain.machine.health import find_problem
+from functions.domain.machine.interruptions import (
     open_unmanaged_nodes,
     workers_that_can_take_pods,
 )
-from functions.domain.leases import SILENT_AFTER, unreachable_key
-from functions.domain.node_matching import (
+from functions.domain.machine.node_matching import (
     address_in_name,
     has_only_addresses,
     is_named_after_other_address,
@@ -41,10 +39,11 @@ from functions.domain.node_matching import (
     shares_address,
     was_updated_since,
 )
-from functions.domain.notice import Cause, Notice, ScheduledEvent
-from functions.domain.pause_settings import annotation_pause_key
-from functions.domain.renewal import Renewal
-from functions.domain.resources import (
+from functions.domain.machine.pause_settings import annotation_pause_key
+from functions.domain.machine.restrictions import Restrictions
+from functions.domain.objects.leases import SILENT_AFTER, unreachable_key
+from functions.domain.objects.notice import Cause, Notice, ScheduledEvent
+from functions.domain.objects.resources import (
     NEEDS_CONFIRMATION,
     PAUSE_ANNOTATION,
     Group,
@@ -58,7 +57,8 @@ from functions.domain.resources import (
     instance_id,
     instance_of_provider_id,
 )
-from functions.domain.restrictions import Restrictions
+from functions.domain.policy.condition_rules import may_have_rule
+from functions.domain.policy.renewal import Renewal
 from functions.reconcile.ports import Ports
 from functions.settings import Settings
 

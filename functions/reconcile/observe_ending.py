@@ -7,13 +7,13 @@ from __future__ import annotations
 
 from dataclasses import replace
 
-from functions.domain.assess import Verdict, VerdictKind
-from functions.domain.facts import Facts, Unknown, read_or_unknown
-from functions.domain.notice import Cause
-from functions.domain.placement import Workers
-from functions.domain.policy import Policy
-from functions.domain.resources import Instance, Node
-from functions.domain.workloads import Workloads
+from functions.domain.disruption.other_workers import Workers
+from functions.domain.disruption.workloads import Workloads
+from functions.domain.machine.assess import Verdict, VerdictKind
+from functions.domain.machine.facts import Facts, Unknown, read_or_unknown
+from functions.domain.objects.notice import Cause
+from functions.domain.objects.resources import Instance, Node
+from functions.domain.policy.policy import Policy
 from functions.reconcile.cluster_snapshot import read_cluster
 from functions.reconcile.plan import DeleteRemainingPods, Plan, SaveLocalVolumes
 from functions.reconcile.planner import make_plan

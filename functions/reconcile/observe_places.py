@@ -9,16 +9,16 @@ from collections import Counter
 from collections.abc import Callable
 from dataclasses import replace
 
-from functions.domain.assess import Verdict
-from functions.domain.facts import Facts, Unknown, read_or_unknown
-from functions.domain.notice import Cause
-from functions.domain.placement import fits
-from functions.domain.places import DrainRecord, Places, as_drained, owners_alone
-from functions.domain.pod_marks import Sibling
-from functions.domain.policy import Policy
-from functions.domain.resources import Node, Pod
-from functions.domain.room import Room
-from functions.domain.volumes import Volume, are_disposable, holders
+from functions.domain.disruption.other_workers import fits
+from functions.domain.disruption.placement import Room
+from functions.domain.disruption.volumes import Volume, are_disposable, holders
+from functions.domain.machine.assess import Verdict
+from functions.domain.machine.facts import Facts, Unknown, read_or_unknown
+from functions.domain.machine.pod_marks import Sibling
+from functions.domain.machine.unplaced_pods import DrainRecord, Places, as_drained, owners_alone
+from functions.domain.objects.notice import Cause
+from functions.domain.objects.resources import Node, Pod
+from functions.domain.policy.policy import Policy
 from functions.errors import ConfigurationError
 from functions.reconcile.cluster_snapshot import ClusterSnapshot
 from functions.reconcile.observe_room import empty_room, read_room

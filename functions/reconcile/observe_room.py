@@ -9,14 +9,14 @@ from collections.abc import Callable, Collection, Iterable, Mapping, Set
 from dataclasses import replace
 from datetime import datetime
 
-from functions.domain.facts import Unknown
-from functions.domain.interruptions import MAINTENANCE_WINDOW
-from functions.domain.leases import SILENT_AFTER
-from functions.domain.places import Places
-from functions.domain.resources import NO_SANDBOX, InstanceId, Node, Pod
-from functions.domain.room import Room, spans_nodes
-from functions.domain.sandboxes import SAME_WORKLOADS
-from functions.domain.volumes import Volume
+from functions.domain.disruption.placement import Room, spans_nodes
+from functions.domain.disruption.volumes import Volume
+from functions.domain.machine.facts import Unknown
+from functions.domain.machine.interruptions import MAINTENANCE_WINDOW
+from functions.domain.machine.sandboxes import SAME_WORKLOADS
+from functions.domain.machine.unplaced_pods import Places
+from functions.domain.objects.leases import SILENT_AFTER
+from functions.domain.objects.resources import NO_SANDBOX, InstanceId, Node, Pod
 from functions.reconcile.cluster_snapshot import ClusterSnapshot
 from functions.reconcile.ports import Ports
 

@@ -6,14 +6,19 @@ from collections.abc import Collection
 from dataclasses import replace
 from datetime import datetime, timedelta
 
-from functions.domain.assess import Verdict
-from functions.domain.facts import Absent, Facts, ManagedGroups, Unknown, read_or_unknown
-from functions.domain.notice import Cause
-from functions.domain.outdated import means_no_template
-from functions.domain.places import Places
-from functions.domain.resources import LAUNCH_PROCESS, Group, Node, Pod
-from functions.domain.room import Room
-from functions.domain.successor import LAUNCHED_WITHIN, current_nodes, is_joining, possible_nodes
+from functions.domain.disruption.outdated import means_no_template
+from functions.domain.disruption.placement import Room
+from functions.domain.disruption.successor import (
+    LAUNCHED_WITHIN,
+    current_nodes,
+    is_joining,
+    possible_nodes,
+)
+from functions.domain.machine.assess import Verdict
+from functions.domain.machine.facts import Absent, Facts, ManagedGroups, Unknown, read_or_unknown
+from functions.domain.machine.unplaced_pods import Places
+from functions.domain.objects.notice import Cause
+from functions.domain.objects.resources import LAUNCH_PROCESS, Group, Node, Pod
 from functions.errors import ConfigurationError, RetryableError
 from functions.reconcile.cluster_snapshot import ClusterSnapshot, has_terminate_hook
 from functions.reconcile.plans.successor import needs_successor

@@ -12,14 +12,21 @@ from dataclasses import replace
 from datetime import datetime, timedelta
 from functools import partial
 
-from functions.domain.facts import Unknown, read_or_unknown
-from functions.domain.gate import Denial, Disruption, Gate, Question, closed_nodes, places_of
-from functions.domain.places import Fate, Places, as_drained
-from functions.domain.resources import InstanceId, Role
-from functions.domain.restrictions import Restrictions
-from functions.domain.room import Room
-from functions.domain.volumes import are_disposable
-from functions.domain.workloads import Workloads
+from functions.domain.disruption.gate import (
+    Denial,
+    Disruption,
+    Gate,
+    Question,
+    closed_nodes,
+    places_of,
+)
+from functions.domain.disruption.placement import Room
+from functions.domain.disruption.volumes import are_disposable
+from functions.domain.disruption.workloads import Workloads
+from functions.domain.machine.facts import Unknown, read_or_unknown
+from functions.domain.machine.restrictions import Restrictions
+from functions.domain.machine.unplaced_pods import Fate, Places, as_drained
+from functions.domain.objects.resources import InstanceId, Role
 from functions.reconcile.cluster_snapshot import ClusterSnapshot, has_terminate_hook
 from functions.reconcile.observe_room import empty_room, read_room
 from functions.reconcile.observe_successor import launch_obstacle, with_successors

@@ -9,10 +9,10 @@ from collections.abc import Set
 from dataclasses import replace
 from datetime import datetime
 
-from functions.domain.assess import Verdict, VerdictKind
-from functions.domain.facts import Absent, Facts, Unknown, read_or_unknown
-from functions.domain.observation import Observation
-from functions.domain.resources import InstanceId
+from functions.domain.machine.assess import Verdict, VerdictKind
+from functions.domain.machine.facts import Absent, Facts, Unknown, read_or_unknown
+from functions.domain.machine.observation import Observation
+from functions.domain.objects.resources import InstanceId
 from functions.reconcile.plan import STEP_WORDS, AlertLaunchFailed, Plan, Requeue, RestartService
 from functions.reconcile.ports import Table
 

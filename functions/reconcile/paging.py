@@ -19,9 +19,9 @@ from __future__ import annotations
 from collections.abc import Callable
 from datetime import datetime, timedelta
 
-from functions.domain.alert_texts import late_page
-from functions.domain.alerts import AlertMessage
-from functions.domain.urgency import INCIDENTS, PAGES_AFTER, Incident, incident_of
+from functions.domain.alerts.alert_texts import late_page
+from functions.domain.alerts.messages import AlertMessage
+from functions.domain.alerts.urgency import INCIDENTS, PAGES_AFTER, Incident, incident_of
 from functions.errors import ConfigurationError, RetryableError
 from functions.reconcile.ports import Ports
 

@@ -6,17 +6,17 @@ import hashlib
 from dataclasses import replace
 from datetime import datetime, timedelta
 
-from functions.domain import alert_texts
-from functions.domain.assess import VerdictKind
-from functions.domain.facts import Unknown
-from functions.domain.machine_evidence import Occasion, has_failed
-from functions.domain.pause_settings import (
+from functions.domain.alerts import alert_texts
+from functions.domain.machine.assess import VerdictKind
+from functions.domain.machine.facts import Unknown
+from functions.domain.machine.machine_evidence import Occasion, has_failed
+from functions.domain.machine.pause_settings import (
     ANNOTATION_PAUSE_KEPT,
     annotation_pause_key,
     is_paused_by_annotation,
 )
-from functions.domain.requests import ReconcileRequest
-from functions.domain.resources import InstanceId, Node
+from functions.domain.objects.requests import ReconcileRequest
+from functions.domain.objects.resources import InstanceId, Node
 from functions.errors import (
     ConfigurationError,
     FailureKind,

@@ -17,16 +17,16 @@ from dataclasses import dataclass, field
 from datetime import datetime, timedelta
 from typing import ClassVar, get_args
 
-from functions.domain.alerts import NodeEvent
-from functions.domain.drain_policy import DrainRemedy
-from functions.domain.etcd import EtcdMember
-from functions.domain.facts import Unknown
-from functions.domain.join_records import Admission
-from functions.domain.notice import Cause, Notice
-from functions.domain.places import DrainRecord
-from functions.domain.pod_marks import PodMarks
-from functions.domain.repair_policy import RepairAction, RepairRecord
-from functions.domain.resources import Instance, InstanceId, Pod, Role, Transition
+from functions.domain.alerts.messages import NodeEvent
+from functions.domain.etcd.members import EtcdMember
+from functions.domain.machine.facts import Unknown
+from functions.domain.machine.pod_marks import PodMarks
+from functions.domain.machine.unplaced_pods import DrainRecord
+from functions.domain.objects.join_records import Admission
+from functions.domain.objects.notice import Cause, Notice
+from functions.domain.objects.resources import Instance, InstanceId, Pod, Role, Transition
+from functions.domain.policy.drain_policy import DrainRemedy
+from functions.domain.policy.repair_policy import RepairAction, RepairRecord
 
 IMMEDIATELY = timedelta(0)
 # Requests are rounded up to ticks of 2 s. So the next pass comes after 1 to 3 s.

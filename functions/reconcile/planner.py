@@ -4,13 +4,12 @@ from __future__ import annotations
 
 from datetime import timedelta
 
-from functions.domain.assess import Verdict, VerdictKind
-from functions.domain.facts import Absent, Facts, Phase, Unknown
-from functions.domain.health import find_problem
-from functions.domain.interruptions import is_last_schedulable
-from functions.domain.join_records import Admission, Invitation, JoinState
-from functions.domain.policy import Policy
-from functions.domain.resources import (
+from functions.domain.machine.assess import Verdict, VerdictKind
+from functions.domain.machine.facts import Absent, Facts, Phase, Unknown
+from functions.domain.machine.health import find_problem
+from functions.domain.machine.interruptions import is_last_schedulable
+from functions.domain.objects.join_records import Admission, Invitation, JoinState
+from functions.domain.objects.resources import (
     FENCED_ANNOTATION,
     METAL_BOOTS_WITHIN,
     Instance,
@@ -19,6 +18,7 @@ from functions.domain.resources import (
     Role,
     Transition,
 )
+from functions.domain.policy.policy import Policy
 from functions.reconcile.plan import (
     LATER,
     SOON,

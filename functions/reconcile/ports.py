@@ -18,7 +18,7 @@ from dataclasses import dataclass
 from datetime import datetime, timedelta
 from typing import Any, Protocol
 
-from functions.domain.alerts import (
+from functions.domain.alerts.messages import (
     WARNING,
     AlertAttributes,
     AlertMessage,
@@ -26,10 +26,11 @@ from functions.domain.alerts import (
     PendingAlert,
     Recurrence,
 )
-from functions.domain.circuit_breaker import CircuitBreaker
-from functions.domain.confirmed_conditions import ConditionRecord
-from functions.domain.drain_policy import Obstacle
-from functions.domain.etcd import (
+from functions.domain.disruption.outdated import Launches
+from functions.domain.disruption.saved_volumes import Disk, DiskSnapshot, SavedVolumes
+from functions.domain.disruption.volumes import Volume
+from functions.domain.disruption.zones import ZonalShift, ZoneRecord
+from functions.domain.etcd.members import (
     Etcd,
     EtcdMember,
     RunningSnapshot,
@@ -37,24 +38,32 @@ from functions.domain.etcd import (
     StaticPod,
     StoredSnapshot,
 )
-from functions.domain.facts import Absent, Case, FailedLaunch, InstanceRecord, Pause, StoredState
-from functions.domain.join_records import Admission, Invitation, JoinRecord
-from functions.domain.known_groups import KnownGroups
-from functions.domain.leases import Lease, LeaseReading
-from functions.domain.lifecycle_hooks import LifecycleHook
-from functions.domain.machine_evidence import MachineEvidence
-from functions.domain.membership import Membership
-from functions.domain.notice import Notice, ScheduledEvent
-from functions.domain.observation import Observation
-from functions.domain.outdated import Launches
-from functions.domain.places import DrainRecord
-from functions.domain.pod_marks import Sibling, SilentHosts, Undone
-from functions.domain.pod_needs import AntiAffinity
-from functions.domain.rehearsal import Rehearsal, RehearsalReport, Rehearsals
-from functions.domain.renewal import Evicted, Refresh, Renewal, RenewalRequest
-from functions.domain.repair_policy import FailedStatusCheck, RepairRecord
-from functions.domain.requests import QueuedRequest, ReconcileRequest
-from functions.domain.resources import (
+from functions.domain.etcd.membership import Membership
+from functions.domain.etcd.rehearsal import Rehearsal, RehearsalReport, Rehearsals
+from functions.domain.etcd.restore import Action, MachineState, Restore, RestoreRequest
+from functions.domain.etcd.upkeep import Report, Task, Upkeep
+from functions.domain.machine.confirmed_conditions import ConditionRecord
+from functions.domain.machine.facts import (
+    Absent,
+    Case,
+    FailedLaunch,
+    InstanceRecord,
+    Pause,
+    StoredState,
+)
+from functions.domain.machine.machine_evidence import MachineEvidence
+from functions.domain.machine.observation import Observation
+from functions.domain.machine.pod_marks import Sibling, SilentHosts, Undone
+from functions.domain.machine.sandboxes import PodEvent
+from functions.domain.machine.silent_hosts import PROBE_TIMEOUT_S, Host, Probe
+from functions.domain.machine.unplaced_pods import DrainRecord
+from functions.domain.objects.join_records import Admission, Invitation, JoinRecord
+from functions.domain.objects.leases import Lease, LeaseReading
+from functions.domain.objects.lifecycle_hooks import LifecycleHook
+from functions.domain.objects.notice import Notice, ScheduledEvent
+from functions.domain.objects.pod_needs import AntiAffinity
+from functions.domain.objects.requests import QueuedRequest, ReconcileRequest
+from functions.domain.objects.resources import (
     Group,
     Instance,
     InstanceId,
@@ -64,13 +73,11 @@ from functions.domain.resources import (
     Target,
     Transition,
 )
-from functions.domain.restore import Action, MachineState, Restore, RestoreRequest
-from functions.domain.sandboxes import PodEvent
-from functions.domain.saved_volumes import Disk, DiskSnapshot, SavedVolumes
-from functions.domain.silent_hosts import PROBE_TIMEOUT_S, Host, Probe
-from functions.domain.upkeep import Report, Task, Upkeep
-from functions.domain.volumes import Volume
-from functions.domain.zones import ZonalShift, ZoneRecord
+from functions.domain.policy.circuit_breaker import CircuitBreaker
+from functions.domain.policy.drain_policy import Obstacle
+from functions.domain.policy.known_groups import KnownGroups
+from functions.domain.policy.renewal import Evicted, Refresh, Renewal, RenewalRequest
+from functions.domain.policy.repair_policy import FailedStatusCheck, RepairRecord
 
 
 @dataclass(frozen=True)

@@ -13,10 +13,10 @@ from datetime import datetime, timedelta
 from functools import cache
 from threading import Event, Lock
 
-from functions.domain.circuit_breaker import ClusterHealth
-from functions.domain.repair_policy import RepairAction, RepairRecord
-from functions.domain.requests import ReconcileRequest
-from functions.domain.resources import InstanceId
+from functions.domain.objects.requests import ReconcileRequest
+from functions.domain.objects.resources import InstanceId
+from functions.domain.policy.circuit_breaker import ClusterHealth
+from functions.domain.policy.repair_policy import RepairAction, RepairRecord
 from functions.reconcile.cluster_snapshot import ClusterSnapshot
 from functions.reconcile.decision import Decision, apply_guards, check, propose
 from functions.reconcile.hosts import LARGE

@@ -13,10 +13,10 @@ from functools import partial
 from threading import Lock
 from typing import Any, TypeVar, cast
 
-from functions.domain.facts import Absent, StoredState
-from functions.domain.notice import Notice
-from functions.domain.repair_policy import FailedStatusCheck
-from functions.domain.resources import Instance, InstanceId
+from functions.domain.machine.facts import Absent, StoredState
+from functions.domain.objects.notice import Notice
+from functions.domain.objects.resources import Instance, InstanceId
+from functions.domain.policy.repair_policy import FailedStatusCheck
 from functions.errors import ConfigurationError, RegrowError
 from functions.reconcile.cluster_snapshot import ClusterSnapshot, read_cluster
 from functions.reconcile.ports import AutoScaling, Ec2, Kubernetes, Ports, Table

@@ -8,9 +8,9 @@ from __future__ import annotations
 
 from datetime import datetime, timedelta
 
-from functions.domain.facts import Phase, read_or_unknown
-from functions.domain.requests import QueuedRequest, ReconcileRequest
-from functions.domain.resources import Role
+from functions.domain.machine.facts import Phase, read_or_unknown
+from functions.domain.objects.requests import QueuedRequest, ReconcileRequest
+from functions.domain.objects.resources import Role
 from functions.errors import ConfigurationError, RetryableError
 from functions.reconcile.decision import Decision
 from functions.reconcile.execute import PassResult

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from functions.domain.requests import ALL_RENEWALS, QueuedRequest, ReconcileRequest
+from functions.domain.objects.requests import ALL_RENEWALS, QueuedRequest, ReconcileRequest
 from functions.reconcile.ports import Ports
 
 

@@ -8,14 +8,14 @@ from __future__ import annotations
 
 from dataclasses import replace
 
-from functions.domain import quorum
-from functions.domain.control_plane import ControlPlaneState
-from functions.domain.ending import Hold, Voters
-from functions.domain.etcd import Etcd
-from functions.domain.facts import Unknown
-from functions.domain.gate import Denial, Permit
-from functions.domain.printable import listed
-from functions.domain.renewal import Attempt, Renewal, Stage
+from functions.domain.disruption.gate import Denial, Permit
+from functions.domain.etcd import quorum
+from functions.domain.etcd.control_plane import ControlPlaneState
+from functions.domain.etcd.ending import Hold, Voters
+from functions.domain.etcd.members import Etcd
+from functions.domain.machine.facts import Unknown
+from functions.domain.objects.printable import listed
+from functions.domain.policy.renewal import Attempt, Renewal, Stage
 from functions.reconcile.plan import LATER
 from functions.renewal import refusals, rules
 from functions.renewal.facts import Move, RenewalFacts

@@ -7,16 +7,16 @@ from dataclasses import dataclass, field
 from datetime import datetime, timedelta
 from functools import cached_property
 
-from functions.domain.alerts import AlertMessage
-from functions.domain.facts import Pause, Unknown
-from functions.domain.gate import Gate, Permit
-from functions.domain.lifecycle_hooks import LifecycleHook
-from functions.domain.outdated import Launches, Outdated, outdated_machines
-from functions.domain.policy import Policy
-from functions.domain.renewal import Evicted, Refresh, Renewal
-from functions.domain.renewal_tags import RenewalTags, read_renewal_tags
-from functions.domain.resources import Group, InstanceId, Node, Pod, Role
-from functions.domain.restrictions import Restrictions
+from functions.domain.alerts.messages import AlertMessage
+from functions.domain.disruption.gate import Gate, Permit
+from functions.domain.disruption.outdated import Launches, Outdated, outdated_machines
+from functions.domain.machine.facts import Pause, Unknown
+from functions.domain.machine.restrictions import Restrictions
+from functions.domain.objects.lifecycle_hooks import LifecycleHook
+from functions.domain.objects.resources import Group, InstanceId, Node, Pod, Role
+from functions.domain.policy.policy import Policy
+from functions.domain.policy.renewal import Evicted, Refresh, Renewal
+from functions.domain.policy.renewal_tags import RenewalTags, read_renewal_tags
 from functions.reconcile.cluster_snapshot import ClusterSnapshot, restrictions_of
 
 

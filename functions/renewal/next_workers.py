@@ -9,13 +9,13 @@ from __future__ import annotations
 from collections.abc import Collection
 from dataclasses import dataclass, replace
 
-from functions.domain.durations import duration_text
-from functions.domain.gate import Denial, Gate, Permit, Question
-from functions.domain.places import Places
-from functions.domain.printable import listed
-from functions.domain.renewal import Attempt, Renewal
-from functions.domain.resources import InstanceId
-from functions.domain.workloads import Workloads
+from functions.domain.disruption.gate import Denial, Gate, Permit, Question
+from functions.domain.disruption.workloads import Workloads
+from functions.domain.machine.unplaced_pods import Places
+from functions.domain.objects.durations import duration_text
+from functions.domain.objects.printable import listed
+from functions.domain.objects.resources import InstanceId
+from functions.domain.policy.renewal import Attempt, Renewal
 from functions.reconcile.plan import SOON
 from functions.reconcile.plans.drain_first import deadline_of, eviction_of, is_empty
 from functions.renewal import refusals, rules

@@ -4,12 +4,12 @@ from __future__ import annotations
 
 from dataclasses import replace
 
-from functions.domain.facts import Unknown
-from functions.domain.gate import Gate
-from functions.domain.image_versions import version_skew
-from functions.domain.renewal import Attempt, Renewal
-from functions.domain.resources import InstanceId, Role, Transition
-from functions.domain.workloads import Workloads
+from functions.domain.disruption.gate import Gate
+from functions.domain.disruption.workloads import Workloads
+from functions.domain.machine.facts import Unknown
+from functions.domain.machine.image_versions import version_skew
+from functions.domain.objects.resources import InstanceId, Role, Transition
+from functions.domain.policy.renewal import Attempt, Renewal
 from functions.errors import RetryableError
 from functions.reconcile.observe_workloads import read_workloads
 from functions.reconcile.ports import Ports

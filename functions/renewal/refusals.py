@@ -5,12 +5,12 @@ from __future__ import annotations
 from collections.abc import Collection, Iterable
 from datetime import timedelta
 
-from functions.domain.alert_texts import sentence
-from functions.domain.durations import duration_text
-from functions.domain.gate import Denial, Disruption, Permit, Purpose, Question
-from functions.domain.printable import listed
-from functions.domain.renewal import Renewal, Stage
-from functions.domain.resources import InstanceId
+from functions.domain.alerts.alert_texts import sentence
+from functions.domain.disruption.gate import Denial, Disruption, Permit, Purpose, Question
+from functions.domain.objects.durations import duration_text
+from functions.domain.objects.printable import listed
+from functions.domain.objects.resources import InstanceId
+from functions.domain.policy.renewal import Renewal, Stage
 from functions.renewal.facts import Move, RenewalFacts
 from functions.renewal.rules import pace
 

@@ -11,11 +11,11 @@ from dataclasses import dataclass, field, replace
 from datetime import datetime, timedelta
 
 from functions.control_planes.observe_etcd import control_plane_state, probe_for_explanation
-from functions.domain.facts import Unknown, read_or_unknown
-from functions.domain.printable import listed
-from functions.domain.renewal import REQUEST_VALID_FOR, Attempt, Renewal, Stage
-from functions.domain.requests import ALL_RENEWALS, QueuedRequest, ReconcileRequest
-from functions.domain.resources import RUNNING_STATES, Group, Role
+from functions.domain.machine.facts import Unknown, read_or_unknown
+from functions.domain.objects.printable import listed
+from functions.domain.objects.requests import ALL_RENEWALS, QueuedRequest, ReconcileRequest
+from functions.domain.objects.resources import RUNNING_STATES, Group, Role
+from functions.domain.policy.renewal import REQUEST_VALID_FOR, Attempt, Renewal, Stage
 from functions.errors import ConfigurationError, ConflictError, RetryableError
 from functions.reconcile.cluster_snapshot import ClusterSnapshot, read_cluster
 from functions.reconcile.instance_pass import retry

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from datetime import timedelta
 
-from functions.domain.alert_texts import DAY, named, sentence
-from functions.domain.alerts import (
+from functions.domain.alerts.alert_texts import DAY, named, sentence
+from functions.domain.alerts.messages import (
     CRITICAL,
     THE_CLUSTER,
     AlertAttributes,
@@ -13,9 +13,9 @@ from functions.domain.alerts import (
     AlertMessage,
     Recurrence,
 )
-from functions.domain.gate import Permit
-from functions.domain.printable import command_line
-from functions.domain.renewal import Renewal
+from functions.domain.disruption.gate import Permit
+from functions.domain.objects.printable import command_line
+from functions.domain.policy.renewal import Renewal
 
 
 def renewal_ended(renewal: Renewal) -> AlertMessage:

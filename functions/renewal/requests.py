@@ -5,12 +5,12 @@ from __future__ import annotations
 from collections.abc import Iterable
 from datetime import datetime
 
-from functions.domain.lifecycle_hooks import LifecycleHook
-from functions.domain.policy import Policy
-from functions.domain.printable import command_line, printable
-from functions.domain.renewal import Renewal, RenewalRequest, answer
-from functions.domain.renewal_tags import read_renewal_tags
-from functions.domain.resources import Group, Transition
+from functions.domain.objects.lifecycle_hooks import LifecycleHook
+from functions.domain.objects.printable import command_line, printable
+from functions.domain.objects.resources import Group, Transition
+from functions.domain.policy.policy import Policy
+from functions.domain.policy.renewal import Renewal, RenewalRequest, answer
+from functions.domain.policy.renewal_tags import read_renewal_tags
 from functions.reconcile.ports import Ports, Table
 from functions.reconcile.waking import wake
 

@@ -6,15 +6,14 @@ from collections.abc import Iterable, Iterator
 from dataclasses import replace
 from datetime import datetime, timedelta
 
-from functions.domain.assess import missing_readiness
-from functions.domain.durations import duration_text
-from functions.domain.facts import ManagedGroups, Unknown
-from functions.domain.lifecycle_hooks import longest_drain
-from functions.domain.outdated import Outdated, outdated_machines
-from functions.domain.policy import Mode
-from functions.domain.printable import command_line, listed
-from functions.domain.renewal import Attempt, Renewal, Stage
-from functions.domain.resources import (
+from functions.domain.disruption.outdated import Outdated, outdated_machines
+from functions.domain.machine.assess import missing_readiness
+from functions.domain.machine.facts import ManagedGroups, Unknown
+from functions.domain.machine.restrictions import NEEDED_TO_REPLACE
+from functions.domain.objects.durations import duration_text
+from functions.domain.objects.lifecycle_hooks import longest_drain
+from functions.domain.objects.printable import command_line, listed
+from functions.domain.objects.resources import (
     HELD_ANNOTATION,
     REFRESH_PROCESS,
     Group,
@@ -22,7 +21,8 @@ from functions.domain.resources import (
     Node,
     Role,
 )
-from functions.domain.restrictions import NEEDED_TO_REPLACE
+from functions.domain.policy.policy import Mode
+from functions.domain.policy.renewal import Attempt, Renewal, Stage
 from functions.reconcile.cluster_snapshot import ClusterSnapshot
 from functions.reconcile.plan import LATER, SOON
 from functions.renewal.facts import RenewalFacts

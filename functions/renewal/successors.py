@@ -6,11 +6,11 @@ from collections import Counter
 from dataclasses import replace
 from datetime import timedelta
 
-from functions.domain.durations import duration_text
-from functions.domain.printable import listed
-from functions.domain.renewal import Attempt, Evicted, Renewal
-from functions.domain.resources import Pod
-from functions.domain.volumes import are_disposable
+from functions.domain.disruption.volumes import are_disposable
+from functions.domain.objects.durations import duration_text
+from functions.domain.objects.printable import listed
+from functions.domain.objects.resources import Pod
+from functions.domain.policy.renewal import Attempt, Evicted, Renewal
 from functions.renewal.facts import Move, RenewalFacts
 from functions.renewal.rules import pace, running_drains
 

@@ -11,13 +11,13 @@ import json
 from dataclasses import replace
 from datetime import timedelta
 
-from functions.domain.durations import duration_text
-from functions.domain.facts import Phase
-from functions.domain.gate import Denial, Question
-from functions.domain.outdated import Outdated, OutdatedBy
-from functions.domain.printable import command_line, listed
-from functions.domain.renewal import Attempt, Refresh, Renewal, Stage, refresh_preferences
-from functions.domain.resources import NO_SCALE_DOWN_ANNOTATION, InstanceId
+from functions.domain.disruption.gate import Denial, Question
+from functions.domain.disruption.outdated import Outdated, OutdatedBy
+from functions.domain.machine.facts import Phase
+from functions.domain.objects.durations import duration_text
+from functions.domain.objects.printable import command_line, listed
+from functions.domain.objects.resources import NO_SCALE_DOWN_ANNOTATION, InstanceId
+from functions.domain.policy.renewal import Attempt, Refresh, Renewal, Stage, refresh_preferences
 from functions.reconcile.plan import SOON
 from functions.renewal import next_workers, refusals, rules
 from functions.renewal.facts import Move, RenewalFacts

@@ -5,9 +5,14 @@ from __future__ import annotations
 from dataclasses import replace
 from datetime import datetime
 
-from functions.domain.confirmed_conditions import ConditionRecord, find_stops, postponements, review
-from functions.domain.facts import Unknown, read_or_unknown
-from functions.domain.resources import NO_SANDBOX, InstanceId, Pod
+from functions.domain.machine.confirmed_conditions import (
+    ConditionRecord,
+    find_stops,
+    postponements,
+    review,
+)
+from functions.domain.machine.facts import Unknown, read_or_unknown
+from functions.domain.objects.resources import NO_SANDBOX, InstanceId, Pod
 from functions.reconcile.cluster_snapshot import ClusterSnapshot
 from functions.reconcile.ports import Ports
 from functions.settings import Settings

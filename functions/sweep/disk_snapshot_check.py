@@ -11,10 +11,15 @@ from dataclasses import replace
 from datetime import datetime
 from functools import partial
 
-from functions.domain.facts import read_or_unknown
-from functions.domain.policy import Mode
-from functions.domain.resources import CLUSTER_TAG
-from functions.domain.saved_volumes import DiskSnapshot, SavedVolumes, expiry_alert, failure_alert
+from functions.domain.disruption.saved_volumes import (
+    DiskSnapshot,
+    SavedVolumes,
+    expiry_alert,
+    failure_alert,
+)
+from functions.domain.machine.facts import read_or_unknown
+from functions.domain.objects.resources import CLUSTER_TAG
+from functions.domain.policy.policy import Mode
 from functions.reconcile.cluster_snapshot import ClusterSnapshot
 from functions.reconcile.notify import notify, notify_or_raise
 from functions.reconcile.observe import read_restrictions

@@ -10,22 +10,13 @@ from collections import defaultdict
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from datetime import datetime, timedelta
 
-from functions.domain import alert_texts, pause_settings
-from functions.domain.alerts import MUST_LAST, Finding
-from functions.domain.circuit_breaker import CircuitBreaker
-from functions.domain.condition_rules import rule_for
-from functions.domain.confirmed_conditions import Objection, review
-from functions.domain.facts import Pause, Unknown
-from functions.domain.health import agent_silent_since, clock_offset, problem_conditions
-from functions.domain.instance_profiles import may_still_appear
-from functions.domain.known_groups import KnownGroups
-from functions.domain.repair_policy import (
-    ALERT_AT_FAILURES,
-    CONDITIONS_TAG,
-    REPAIR_FLAPPING_TAG,
-    repair_policy_of,
-)
-from functions.domain.resources import (
+from functions.domain.alerts import alert_texts
+from functions.domain.alerts.messages import MUST_LAST, Finding
+from functions.domain.machine import pause_settings
+from functions.domain.machine.confirmed_conditions import Objection, review
+from functions.domain.machine.facts import Pause, Unknown
+from functions.domain.machine.health import agent_silent_since, clock_offset, problem_conditions
+from functions.domain.objects.resources import (
     LAUNCH_PROCESS,
     STANDALONE,
     SUSPENDED_BECAUSE_TAG,
@@ -34,6 +25,16 @@ from functions.domain.resources import (
     InstanceId,
     InstanceState,
     Role,
+)
+from functions.domain.policy.circuit_breaker import CircuitBreaker
+from functions.domain.policy.condition_rules import rule_for
+from functions.domain.policy.instance_profiles import may_still_appear
+from functions.domain.policy.known_groups import KnownGroups
+from functions.domain.policy.repair_policy import (
+    ALERT_AT_FAILURES,
+    CONDITIONS_TAG,
+    REPAIR_FLAPPING_TAG,
+    repair_policy_of,
 )
 from functions.reconcile.cluster_snapshot import ClusterSnapshot, control_planes, sighting
 from functions.renewal.renewal_texts import upgrade_unfinished

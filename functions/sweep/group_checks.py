@@ -7,10 +7,10 @@ from __future__ import annotations
 
 from datetime import datetime
 
-from functions.domain.alerts import Finding
-from functions.domain.facts import Unknown, read_or_unknown
-from functions.domain.known_groups import KnownGroups, updated
-from functions.domain.resources import Group
+from functions.domain.alerts.messages import Finding
+from functions.domain.machine.facts import Unknown, read_or_unknown
+from functions.domain.objects.resources import Group
+from functions.domain.policy.known_groups import KnownGroups, updated
 from functions.reconcile.cluster_snapshot import ClusterSnapshot
 from functions.reconcile.ports import Ports
 from functions.settings import Settings

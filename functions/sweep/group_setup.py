@@ -9,28 +9,18 @@ from collections.abc import Iterator, Mapping, Sequence
 from datetime import datetime, timedelta
 from zlib import crc32
 
-from functions.domain import alert_texts
-from functions.domain.alerts import MUST_LAST, Finding, Recurrence
-from functions.domain.condition_rules import rule_errors
-from functions.domain.group_owners import Owner, cloud_labels, lifecycle_hooks, owner_of
-from functions.domain.known_groups import KnownGroups
-from functions.domain.lifecycle_hooks import (
+from functions.domain.alerts import alert_texts
+from functions.domain.alerts.messages import MUST_LAST, Finding, Recurrence
+from functions.domain.disruption.volumes import DISPOSABLE, LOCAL_VOLUMES_TAG
+from functions.domain.objects.lifecycle_hooks import (
     HOLD_LAUNCHES_TAG,
     HOOKS_OF_HEAL,
     LAUNCH_HOOK,
     TERMINATE_HOOK,
     LifecycleHook,
 )
-from functions.domain.policy import Mode
-from functions.domain.printable import command_line, quoted
-from functions.domain.renewal_tags import read_renewal_tags
-from functions.domain.repair_policy import (
-    REPAIR_IMPAIRED_TAG,
-    REPAIR_SILENT_TAG,
-    name_in_use,
-    repair_policy_of,
-)
-from functions.domain.resources import (
+from functions.domain.objects.printable import command_line, quoted
+from functions.domain.objects.resources import (
     API_TARGET_GROUP_TAG,
     CLUSTER_TAG,
     JOINS_TAG,
@@ -40,7 +30,17 @@ from functions.domain.resources import (
     Role,
     Transition,
 )
-from functions.domain.volumes import DISPOSABLE, LOCAL_VOLUMES_TAG
+from functions.domain.policy.condition_rules import rule_errors
+from functions.domain.policy.group_owners import Owner, cloud_labels, lifecycle_hooks, owner_of
+from functions.domain.policy.known_groups import KnownGroups
+from functions.domain.policy.policy import Mode
+from functions.domain.policy.renewal_tags import read_renewal_tags
+from functions.domain.policy.repair_policy import (
+    REPAIR_IMPAIRED_TAG,
+    REPAIR_SILENT_TAG,
+    name_in_use,
+    repair_policy_of,
+)
 from functions.reconcile.cluster_snapshot import ClusterSnapshot
 from functions.settings import Settings
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from datetime import datetime
 
-from functions.domain.image_age import ImageInUse, images_in_use, old_images_alert, running
+from functions.domain.alerts.image_age import ImageInUse, images_in_use, old_images_alert, running
 from functions.reconcile.cluster_snapshot import ClusterSnapshot
 from functions.reconcile.notify import notify
 from functions.reconcile.ports import Ports

@@ -6,12 +6,9 @@ from collections import defaultdict
 from collections.abc import Iterable, Iterator
 from datetime import timedelta
 
-from functions.domain import alert_texts
-from functions.domain.alerts import MUST_LAST, Finding
-from functions.domain.group_owners import own_tags
-from functions.domain.known_groups import KnownGroup, KnownGroups
-from functions.domain.policy import Mode
-from functions.domain.resources import (
+from functions.domain.alerts import alert_texts
+from functions.domain.alerts.messages import MUST_LAST, Finding
+from functions.domain.objects.resources import (
     MANAGED_NODE_GROUP_TAG,
     MODE_TAG,
     ROLE_TAG,
@@ -20,7 +17,10 @@ from functions.domain.resources import (
     Node,
     Role,
 )
-from functions.domain.stage_tags import tags_of, tags_to_heal
+from functions.domain.policy.group_owners import own_tags
+from functions.domain.policy.known_groups import KnownGroup, KnownGroups
+from functions.domain.policy.policy import Mode
+from functions.domain.policy.stage_tags import tags_of, tags_to_heal
 from functions.reconcile.cluster_snapshot import ClusterSnapshot
 from functions.settings import Settings
 

@@ -9,10 +9,10 @@ from collections.abc import Mapping
 from datetime import datetime, timedelta
 from functools import partial
 
-from functions.domain.facts import Unknown, read_or_unknown
-from functions.domain.policy import Mode
-from functions.domain.resources import InstanceState, Pod
-from functions.domain.stranded_volumes import PENDING_FOR
+from functions.domain.disruption.stranded_volumes import PENDING_FOR
+from functions.domain.machine.facts import Unknown, read_or_unknown
+from functions.domain.objects.resources import InstanceState, Pod
+from functions.domain.policy.policy import Mode
 from functions.reconcile.cluster_snapshot import ClusterSnapshot
 from functions.reconcile.ports import Ports
 from functions.settings import Settings

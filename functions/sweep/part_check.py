@@ -7,9 +7,9 @@ from datetime import datetime, timedelta
 from functools import partial
 from typing import Protocol
 
-from functions.domain.alert_texts import DAY
-from functions.domain.alerts import CRITICAL, WARNING, AlertAttributes, AlertMessage
-from functions.domain.facts import Unknown, read_or_unknown
+from functions.domain.alerts.alert_texts import DAY
+from functions.domain.alerts.messages import CRITICAL, WARNING, AlertAttributes, AlertMessage
+from functions.domain.machine.facts import Unknown, read_or_unknown
 from functions.reconcile.notify import notify_if_lasting
 from functions.reconcile.ports import Ports
 from functions.settings import Settings

@@ -8,8 +8,8 @@ from functions.control_planes.rehearsal import texts
 from functions.control_planes.rehearsal.rules import is_too_soon, why_due
 from functions.control_planes.restore.observe_readiness import has_restores, read_readiness
 from functions.control_planes.restore.obstacles import obstacles
-from functions.domain.alerts import Finding
-from functions.domain.requests import ALL_CONTROL_PLANES, QueuedRequest, ReconcileRequest
+from functions.domain.alerts.messages import Finding
+from functions.domain.objects.requests import ALL_CONTROL_PLANES, QueuedRequest, ReconcileRequest
 from functions.reconcile.cluster_snapshot import ClusterSnapshot, restrictions_of
 from functions.reconcile.notify import notify_if_lasting, notify_of
 from functions.reconcile.ports import Ports

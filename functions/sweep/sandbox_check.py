@@ -1,4 +1,4 @@
-"""Find the Ready Nodes that start no pods; `domain/sandboxes.py` has the rules.
+"""Find the Ready Nodes that start no pods; `domain/machine/sandboxes.py` has the rules.
 
 The list of pending pods shows the suspects. Only if there are any does the sweep read the pods of a
 few Nodes, and the events of a few pods.
@@ -12,12 +12,12 @@ from datetime import datetime, timedelta
 from functools import cached_property
 from itertools import islice
 
-from functions.domain import sandboxes
-from functions.domain.facts import Unknown
-from functions.domain.health import clock_offset
-from functions.domain.repair_policy import RepairAction
-from functions.domain.resources import InstanceId, Node, Pod
-from functions.domain.sandboxes import FAILED, MOST_FAILURES, FailingPod, SandboxFailure
+from functions.domain.machine import sandboxes
+from functions.domain.machine.facts import Unknown
+from functions.domain.machine.health import clock_offset
+from functions.domain.machine.sandboxes import FAILED, MOST_FAILURES, FailingPod, SandboxFailure
+from functions.domain.objects.resources import InstanceId, Node, Pod
+from functions.domain.policy.repair_policy import RepairAction
 from functions.reconcile.cluster_snapshot import ClusterSnapshot
 from functions.reconcile.ports import Ports
 

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from datetime import datetime, timedelta
 
-from functions.domain.alert_texts import DAY, sentence
-from functions.domain.alerts import (
+from functions.domain.alerts.alert_texts import DAY, sentence
+from functions.domain.alerts.messages import (
     FAILING_FOR,
     THE_CLUSTER,
     WARNING,
@@ -13,12 +13,12 @@ from functions.domain.alerts import (
     Finding,
     Recurrence,
 )
-from functions.domain.etcd import StoredSnapshot
-from functions.domain.frequent_snapshots import is_current
-from functions.domain.lasting_snapshots import lasting_due
-from functions.domain.requests import ALL_CONTROL_PLANES, QueuedRequest, ReconcileRequest
-from functions.domain.resources import Role
-from functions.domain.snapshots import SnapshotDue, awaits_authorities, snapshot_due
+from functions.domain.etcd.frequent_snapshots import is_current
+from functions.domain.etcd.lasting_snapshots import lasting_due
+from functions.domain.etcd.members import StoredSnapshot
+from functions.domain.etcd.snapshots import SnapshotDue, awaits_authorities, snapshot_due
+from functions.domain.objects.requests import ALL_CONTROL_PLANES, QueuedRequest, ReconcileRequest
+from functions.domain.objects.resources import Role
 from functions.reconcile.cluster_snapshot import ClusterSnapshot
 from functions.reconcile.notify import notify_of
 from functions.reconcile.ports import Ports

@@ -17,11 +17,11 @@ from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass
 from datetime import timedelta
 
-from functions.domain.assess import Verdict, VerdictKind, missing_readiness
-from functions.domain.facts import Absent, Case, Facts, Phase
-from functions.domain.node_matching import may_hide
-from functions.domain.printable import quoted
-from functions.domain.resources import (
+from functions.domain.machine.assess import Verdict, VerdictKind, missing_readiness
+from functions.domain.machine.facts import Absent, Case, Facts, Phase
+from functions.domain.machine.node_matching import may_hide
+from functions.domain.objects.printable import quoted
+from functions.domain.objects.resources import (
     LAUNCH_PROCESS,
     Group,
     Instance,

@@ -14,14 +14,14 @@ from datetime import datetime, timedelta
 from functools import partial
 
 from functions.control_planes.api_outage import explain_outage
-from functions.domain import alert_texts
-from functions.domain.alerts import Finding
-from functions.domain.circuit_breaker import CircuitBreaker, leases_unreadable
-from functions.domain.facts import InstanceRecord, Unknown, read_or_unknown
-from functions.domain.policy import Mode
-from functions.domain.requests import QueuedRequest
-from functions.domain.resources import LAUNCH_PROCESS, Group, InstanceId, Role
-from functions.domain.urgency import GROUP_PAGES_AFTER, Incident
+from functions.domain.alerts import alert_texts
+from functions.domain.alerts.messages import Finding
+from functions.domain.alerts.urgency import GROUP_PAGES_AFTER, Incident
+from functions.domain.machine.facts import InstanceRecord, Unknown, read_or_unknown
+from functions.domain.objects.requests import QueuedRequest
+from functions.domain.objects.resources import LAUNCH_PROCESS, Group, InstanceId, Role
+from functions.domain.policy.circuit_breaker import CircuitBreaker, leases_unreadable
+from functions.domain.policy.policy import Mode
 from functions.errors import ConfigurationError, RetryableError
 from functions.reconcile.cluster_snapshot import (
     ClusterSnapshot,

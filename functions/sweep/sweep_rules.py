@@ -10,10 +10,9 @@ from dataclasses import dataclass, replace
 from datetime import datetime
 
 from functions.control_planes.plans.control_plane import needs_pass
-from functions.domain.assess import Verdict, VerdictKind, assess, missing_capacity
-from functions.domain.circuit_breaker import CircuitBreaker, InstanceHealth, find_open_breakers
-from functions.domain.etcd import may_be_unhealthy
-from functions.domain.facts import (
+from functions.domain.etcd.members import may_be_unhealthy
+from functions.domain.machine.assess import Verdict, VerdictKind, assess, missing_capacity
+from functions.domain.machine.facts import (
     Absent,
     Facts,
     InstanceRecord,
@@ -21,12 +20,17 @@ from functions.domain.facts import (
     Phase,
     is_right_region,
 )
-from functions.domain.interruptions import effective_notice
-from functions.domain.policy import Policy
-from functions.domain.renewal_tags import read_renewal_tags
-from functions.domain.requests import ALL_CONTROL_PLANES, ALL_RENEWALS, ReconcileRequest
-from functions.domain.resources import STANDALONE, InstanceId, Node, Role
-from functions.domain.silent_hosts import blocked_zone_breakers
+from functions.domain.machine.interruptions import effective_notice
+from functions.domain.machine.silent_hosts import blocked_zone_breakers
+from functions.domain.objects.requests import ALL_CONTROL_PLANES, ALL_RENEWALS, ReconcileRequest
+from functions.domain.objects.resources import STANDALONE, InstanceId, Node, Role
+from functions.domain.policy.circuit_breaker import (
+    CircuitBreaker,
+    InstanceHealth,
+    find_open_breakers,
+)
+from functions.domain.policy.policy import Policy
+from functions.domain.policy.renewal_tags import read_renewal_tags
 from functions.errors import FailureKind
 from functions.reconcile.cluster_snapshot import ClusterSnapshot, control_planes, facts_of
 from functions.reconcile.planner import make_plan

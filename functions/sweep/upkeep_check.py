@@ -5,8 +5,8 @@ from __future__ import annotations
 from datetime import datetime, timedelta
 
 from functions.control_planes.upkeep.findings import upkeep_findings
-from functions.domain.requests import ALL_CONTROL_PLANES, QueuedRequest, ReconcileRequest
-from functions.domain.upkeep import YEAR
+from functions.domain.etcd.upkeep import YEAR
+from functions.domain.objects.requests import ALL_CONTROL_PLANES, QueuedRequest, ReconcileRequest
 from functions.reconcile.cluster_snapshot import ClusterSnapshot, control_planes
 from functions.reconcile.notify import notify_of
 from functions.reconcile.ports import Ports

@@ -4,10 +4,10 @@ from __future__ import annotations
 
 from datetime import datetime
 
-from functions.domain.alerts import MUST_LAST, Finding
-from functions.domain.facts import Unknown, read_or_unknown
-from functions.domain.resources import Pod
-from functions.domain.stranded_volumes import stranded_alerts, waiting_pods
+from functions.domain.alerts.messages import MUST_LAST, Finding
+from functions.domain.disruption.stranded_volumes import stranded_alerts, waiting_pods
+from functions.domain.machine.facts import Unknown, read_or_unknown
+from functions.domain.objects.resources import Pod
 from functions.reconcile.cluster_snapshot import ClusterSnapshot
 from functions.reconcile.notify import notify_of
 from functions.reconcile.ports import Ports

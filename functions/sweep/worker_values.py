@@ -13,7 +13,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass
 from datetime import UTC, datetime, timedelta
 
-from functions.domain.resources import InstanceId
+from functions.domain.objects.resources import InstanceId
 from functions.reconcile.cluster_snapshot import ClusterSnapshot
 from functions.reconcile.ports import Ports
 

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from datetime import datetime
 
-from functions.domain.facts import Unknown
-from functions.domain.requests import ALL_ZONES, QueuedRequest, ReconcileRequest
+from functions.domain.machine.facts import Unknown
+from functions.domain.objects.requests import ALL_ZONES, QueuedRequest, ReconcileRequest
 from functions.reconcile.cluster_snapshot import ClusterSnapshot
 from functions.reconcile.notify import notify_of
 from functions.reconcile.ports import Ports

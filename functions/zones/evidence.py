@@ -12,10 +12,10 @@ from collections.abc import Collection, Mapping, Set
 from dataclasses import dataclass, replace
 from datetime import datetime, timedelta
 
-from functions.domain.leases import CHECK_EVERY
-from functions.domain.resources import InstanceId
-from functions.domain.silent_hosts import Probe
-from functions.domain.zones import Impairment, ZoneRecord, silent_zones
+from functions.domain.disruption.zones import Impairment, ZoneRecord, silent_zones
+from functions.domain.machine.silent_hosts import Probe
+from functions.domain.objects.leases import CHECK_EVERY
+from functions.domain.objects.resources import InstanceId
 from functions.reconcile.cluster_snapshot import ClusterSnapshot
 from functions.zones.facts import ZoneFacts
 from functions.zones.standby import STANDBY_AFTER

@@ -8,12 +8,12 @@ from datetime import datetime
 from enum import Enum
 from functools import cached_property
 
-from functions.domain.gate import Denial, Disruption, Gate, Permit
-from functions.domain.leases import LateLease
-from functions.domain.repair_policy import overdue_reboots
-from functions.domain.resources import Group, GroupInstance, InstanceId, InstanceState, Role
-from functions.domain.restrictions import Restrictions
-from functions.domain.zones import ZonalShift, ZoneRecord
+from functions.domain.disruption.gate import Denial, Disruption, Gate, Permit
+from functions.domain.disruption.zones import ZonalShift, ZoneRecord
+from functions.domain.machine.restrictions import Restrictions
+from functions.domain.objects.leases import LateLease
+from functions.domain.objects.resources import Group, GroupInstance, InstanceId, InstanceState, Role
+from functions.domain.policy.repair_policy import overdue_reboots
 from functions.reconcile.cluster_snapshot import ClusterSnapshot
 
 

@@ -6,8 +6,8 @@ from collections import defaultdict
 from collections.abc import Iterator
 from datetime import datetime, timedelta
 
-from functions.domain.alert_texts import DAY, named, sentence
-from functions.domain.alerts import (
+from functions.domain.alerts.alert_texts import DAY, named, sentence
+from functions.domain.alerts.messages import (
     THE_CLUSTER,
     AlertAttributes,
     AlertKind,
@@ -15,11 +15,11 @@ from functions.domain.alerts import (
     Finding,
     Recurrence,
 )
-from functions.domain.outdated import misplaced_control_plane
-from functions.domain.policy import Policy
-from functions.domain.printable import command_line, printable
-from functions.domain.resources import Group, InstanceId, Role
-from functions.domain.zones import Impairment, ShiftKind, ZoneRecord, majority_warnings
+from functions.domain.disruption.outdated import misplaced_control_plane
+from functions.domain.disruption.zones import Impairment, ShiftKind, ZoneRecord, majority_warnings
+from functions.domain.objects.printable import command_line, printable
+from functions.domain.objects.resources import Group, InstanceId, Role
+from functions.domain.policy.policy import Policy
 from functions.reconcile.cluster_snapshot import ClusterSnapshot
 from functions.zones.evidence import EMPTY_FOR, RECOVERED_FOR
 

@@ -5,13 +5,13 @@ from __future__ import annotations
 from collections.abc import Iterator
 from datetime import datetime, timedelta
 
-from functions.domain.alert_texts import DAY, named
-from functions.domain.alerts import AlertAttributes, AlertMessage, Finding
-from functions.domain.policy import Policy
-from functions.domain.printable import command_line, printable
-from functions.domain.resources import REBALANCE_PROCESS, Group, GroupInstance, Role
-from functions.domain.restrictions import resume_command
-from functions.domain.zones import Surplus
+from functions.domain.alerts.alert_texts import DAY, named
+from functions.domain.alerts.messages import AlertAttributes, AlertMessage, Finding
+from functions.domain.disruption.zones import Surplus
+from functions.domain.machine.restrictions import resume_command
+from functions.domain.objects.printable import command_line, printable
+from functions.domain.objects.resources import REBALANCE_PROCESS, Group, GroupInstance, Role
+from functions.domain.policy.policy import Policy
 from functions.reconcile.cluster_snapshot import ClusterSnapshot
 from functions.zones.findings import group_command
 

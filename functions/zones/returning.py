@@ -12,12 +12,12 @@ from collections.abc import Iterable
 from dataclasses import replace
 from datetime import datetime, timedelta
 
-from functions.domain.circuit_breaker import find_open_breakers
-from functions.domain.gate import Denial, Disruption, Permit, Purpose, Question
-from functions.domain.repair_policy import Symptom, repair_policy_of
-from functions.domain.resources import REBALANCE_PROCESS, Group, GroupInstance, InstanceId
-from functions.domain.workloads import Workloads
-from functions.domain.zones import Surplus, Swap, ZoneRecord
+from functions.domain.disruption.gate import Denial, Disruption, Permit, Purpose, Question
+from functions.domain.disruption.workloads import Workloads
+from functions.domain.disruption.zones import Surplus, Swap, ZoneRecord
+from functions.domain.objects.resources import REBALANCE_PROCESS, Group, GroupInstance, InstanceId
+from functions.domain.policy.circuit_breaker import find_open_breakers
+from functions.domain.policy.repair_policy import Symptom, repair_policy_of
 from functions.zones.evidence import RECOVERED_FOR
 from functions.zones.facts import Call, Decided, ZoneFacts, ZoneStep
 

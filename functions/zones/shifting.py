@@ -5,14 +5,14 @@ from __future__ import annotations
 from collections.abc import Iterator
 from datetime import timedelta
 
-from functions.domain.resources import (
+from functions.domain.disruption.zones import ShiftKind, ZonalShift, ZoneRecord
+from functions.domain.objects.resources import (
     API_LOAD_BALANCER_TAG,
     LAUNCH_PROCESS,
     SHIFTED_ANNOTATION,
     Group,
     Transition,
 )
-from functions.domain.zones import ShiftKind, ZonalShift, ZoneRecord
 from functions.zones.facts import Call, ZoneFacts, ZoneStep
 
 # If Regrow fails, its shifts expire by themselves.

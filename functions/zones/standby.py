@@ -9,15 +9,15 @@ from __future__ import annotations
 from dataclasses import replace
 from datetime import timedelta
 
-from functions.domain.resources import (
+from functions.domain.disruption.zones import ZoneRecord
+from functions.domain.machine.silent_hosts import moves_pods
+from functions.domain.objects.resources import (
     LAUNCH_PROCESS,
     REBALANCE_PROCESS,
     Group,
     InstanceId,
     InstanceState,
 )
-from functions.domain.silent_hosts import moves_pods
-from functions.domain.zones import ZoneRecord
 from functions.zones.facts import Call, Decided, ZoneFacts, ZoneStep
 
 STANDBY_AFTER = timedelta(seconds=90)

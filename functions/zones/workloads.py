@@ -6,11 +6,11 @@ from collections.abc import Callable
 from dataclasses import replace
 from functools import partial
 
-from functions.domain.facts import Unknown, read_or_unknown
-from functions.domain.gate import Denial, Gate, Question
-from functions.domain.resources import InstanceId
-from functions.domain.stranded_volumes import zone_without_worker
-from functions.domain.zones import ZoneRecord
+from functions.domain.disruption.gate import Denial, Gate, Question
+from functions.domain.disruption.stranded_volumes import zone_without_worker
+from functions.domain.disruption.zones import ZoneRecord
+from functions.domain.machine.facts import Unknown, read_or_unknown
+from functions.domain.objects.resources import InstanceId
 from functions.reconcile.notify import notify
 from functions.reconcile.observe_workloads import note_refusal, read_gate
 from functions.reconcile.ports import Ports

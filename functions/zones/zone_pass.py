@@ -10,18 +10,23 @@ from dataclasses import replace
 from datetime import datetime, timedelta
 from functools import partial
 
-from functions.domain.alerts import Finding
-from functions.domain.facts import Unknown, read_or_unknown
-from functions.domain.leases import CHECK_EVERY, DEFAULT_TOLERATION, add_reading, late_leases
-from functions.domain.requests import ALL_ZONES, ReconcileRequest
-from functions.domain.resources import (
+from functions.domain.alerts.messages import Finding
+from functions.domain.disruption.zones import ZonalShift, ZoneRecord
+from functions.domain.machine.facts import Unknown, read_or_unknown
+from functions.domain.machine.silent_hosts import Probe
+from functions.domain.objects.leases import (
+    CHECK_EVERY,
+    DEFAULT_TOLERATION,
+    add_reading,
+    late_leases,
+)
+from functions.domain.objects.requests import ALL_ZONES, ReconcileRequest
+from functions.domain.objects.resources import (
     LAUNCH_PROCESS,
     REBALANCE_PROCESS,
     InstanceId,
     Transition,
 )
-from functions.domain.silent_hosts import Probe
-from functions.domain.zones import ZonalShift, ZoneRecord
 from functions.errors import ConfigurationError, ConflictError, RetryableError
 from functions.reconcile.cluster_snapshot import ClusterSnapshot, read_cluster, restrictions_of
 from functions.reconcile.hosts import watched_workers

@@ -1,8 +1,8 @@
 """Stores the end of this machine's journals in S3, without secrets, and names a likely cause.
 
 The document `journals` runs `python3 -m node.journals BUCKET KEY RULES`. RULES is JSON with the
-patterns of functions/domain/known_lines.py. The output has no line of a journal, because everybody
-who may read Run Command's history sees it.
+patterns of functions/domain/machine/known_lines.py. The output has no line of a journal, because
+everybody who may read Run Command's history sees it.
 """
 
 from __future__ import annotations

@@ -42,7 +42,7 @@ def _regrow() -> str:
 
 def shell(arguments: argparse.Namespace) -> int:
     variables = LightWorld.find(demo_place()).environment() | {"PS1": "[demo] \\w $ "}
-    # With this, `regrow/advice.py` adds --local to the commands that it prints.
+    # With this, `regrow/basics/advice.py` adds --local to the commands that it prints.
     variables["_REGROW_LOCAL"] = "1"
     program = arguments.argv or ["bash", "--norc"]
     os.execvpe(program[0], program, variables)  # noqa: S606

@@ -9,7 +9,7 @@ import re
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field
 
-from functions.domain.printable import quoted
+from functions.domain.objects.printable import quoted
 from regrow.aws import template_files
 from regrow.aws.stack import Stack, parameters_of, tags_of
 from regrow.basics.errors import DeploymentError

@@ -11,7 +11,13 @@ from collections.abc import Iterator
 from typing import Any
 
 from functions.clients.aws import read_tags
-from functions.domain.resources import CLUSTER_TAG, JOINS_TAG, REBALANCE_PROCESS, ROLE_TAG, Role
+from functions.domain.objects.resources import (
+    CLUSTER_TAG,
+    JOINS_TAG,
+    REBALANCE_PROCESS,
+    ROLE_TAG,
+    Role,
+)
 from regrow.aws.groups import groups_with
 from regrow.basics.changes import Action, Change
 

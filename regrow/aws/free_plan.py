@@ -10,7 +10,7 @@ from botocore.config import Config
 from botocore.exceptions import BotoCoreError, ClientError
 from botocore.parsers import ResponseParserError
 
-from functions.domain.printable import excerpt
+from functions.domain.objects.printable import excerpt
 from regrow.aws.lookups import listed
 from regrow.basics.errors import DeploymentError
 from regrow.basics.progress import Say

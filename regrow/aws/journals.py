@@ -7,8 +7,8 @@ from typing import Any
 
 from botocore.exceptions import BotoCoreError, ClientError
 
-from functions.domain.known_lines import without_secrets
-from functions.domain.printable import printable
+from functions.domain.machine.known_lines import without_secrets
+from functions.domain.objects.printable import printable
 from infra.node.journals import MATCHES
 from regrow.aws.backups import opened
 

@@ -10,7 +10,7 @@ from botocore.exceptions import ClientError
 
 from functions.clients.aws import error_code
 from functions.clients.parameters import is_key_error
-from functions.domain.printable import command_line
+from functions.domain.objects.printable import command_line
 from infra.node.base.function_credentials import FUNCTION_GROUPS
 from regrow.aws import names
 from regrow.aws.lookups import is_denied

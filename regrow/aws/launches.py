@@ -7,7 +7,7 @@ from datetime import datetime
 from typing import Any
 
 from functions.clients.autoscaling import AutoScalingClient
-from functions.domain.resources import SUSPENDED_UNTIL_TAG
+from functions.domain.objects.resources import SUSPENDED_UNTIL_TAG
 from functions.errors import RegrowError
 from regrow.aws.free_plan import NOT_ELIGIBLE
 from regrow.aws.groups import Group, group_named

@@ -7,10 +7,10 @@ from dataclasses import dataclass
 from functools import partial
 from typing import Any
 
-from regrow.advice import follow_up
 from regrow.aws.lookups import listed
+from regrow.aws.preflight import Check
+from regrow.basics.advice import follow_up
 from regrow.errors import NotReadError, aws_errors
-from regrow.preflight import Check
 
 _STANDARD = tuple("acdhimrtz")
 """The first letters of the instance types that share one quota."""

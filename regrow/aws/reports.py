@@ -10,7 +10,7 @@ from typing import Any
 from botocore.exceptions import BotoCoreError, ClientError
 
 from functions.clients.autoscaling import read_launch_error
-from functions.domain.printable import command_line
+from functions.domain.objects.printable import command_line
 
 STACK = "AWS::CloudFormation::Stack"
 GROUP = "AWS::AutoScaling::AutoScalingGroup"

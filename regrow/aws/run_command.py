@@ -8,8 +8,8 @@ from typing import Any
 
 from botocore.exceptions import ClientError
 
-from functions.domain.known_lines import without_secrets
-from functions.domain.printable import printable_lines
+from functions.domain.machine.known_lines import without_secrets
+from functions.domain.objects.printable import printable_lines
 from regrow.aws.waiting import GaveUpError, wait_for
 from regrow.basics.progress import Say, say_plainly
 

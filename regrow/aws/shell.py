@@ -19,8 +19,8 @@ from dataclasses import dataclass
 from functools import partial
 from typing import Any
 
-from functions.domain.known_lines import without_secrets
-from functions.domain.printable import printable
+from functions.domain.machine.known_lines import without_secrets
+from functions.domain.objects.printable import printable
 from regrow.aws import run_command
 from regrow.aws.template_files import INFRA
 from regrow.aws.waiting import wait_for

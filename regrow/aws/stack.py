@@ -11,7 +11,7 @@ from typing import Any
 import boto3
 from botocore.exceptions import ClientError
 
-from functions.domain.printable import command_line
+from functions.domain.objects.printable import command_line
 from regrow.aws.attached_policies import detach_policies
 from regrow.aws.lost_parts import TYPES, part_changes
 from regrow.aws.reports import IN_PROGRESS, ROLLING_BACK, Reports, explain_failure, latest_change

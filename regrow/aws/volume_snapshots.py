@@ -7,9 +7,9 @@ from typing import Any
 from botocore.exceptions import ClientError
 
 from functions.clients.aws import read_tags
-from functions.domain.printable import command_line, printable
-from functions.domain.resources import CLUSTER_TAG
-from functions.domain.saved_volumes import CLAIMS_TAG
+from functions.domain.disruption.saved_volumes import CLAIMS_TAG
+from functions.domain.objects.printable import command_line, printable
+from functions.domain.objects.resources import CLUSTER_TAG
 from regrow.aws.lookups import is_denied
 
 

@@ -9,7 +9,7 @@ from typing import TypeVar
 from botocore.exceptions import ClientError, HTTPClientError
 from botocore.exceptions import ConnectionError as NotConnectedError
 
-from functions.domain.printable import printable
+from functions.domain.objects.printable import printable
 from regrow.basics.errors import DeploymentError
 from regrow.basics.progress import Say, say_plainly
 

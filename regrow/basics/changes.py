@@ -10,7 +10,7 @@ from dataclasses import dataclass, field
 from enum import StrEnum
 from typing import Any
 
-from functions.domain.printable import excerpt
+from functions.domain.objects.printable import excerpt
 from regrow.basics.progress import Say
 
 NOTHING_TO_CHANGE = "There is nothing to change."

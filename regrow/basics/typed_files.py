@@ -10,7 +10,7 @@ from collections.abc import Callable
 from pathlib import Path
 from typing import Any
 
-from functions.domain.printable import excerpt, printable, quoted
+from functions.domain.objects.printable import excerpt, printable, quoted
 from regrow.basics.errors import DeploymentError
 
 LARGEST_MIB = 16

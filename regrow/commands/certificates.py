@@ -8,8 +8,8 @@ from datetime import UTC, datetime
 
 import click
 
-from regrow.advice import follow_up
 from regrow.asking import Confirmation, ask_first
+from regrow.basics.advice import follow_up
 from regrow.commands.options import of_a_cluster
 from regrow.errors import IN_TROUBLE, NotReadError, deployment_errors
 from regrow.installation import Installation, Target
@@ -57,7 +57,7 @@ def _recover(
     installation: Installation, target: Target, confirmation: Confirmation, *, replace_workers: bool
 ) -> None:
     from regrow.basics.progress import Progress
-    from regrow.recovering import Recovery
+    from regrow.operations.certificate_recovery import Recovery
     from regrow.texts import certificates_text
     from regrow.texts.output import show
 

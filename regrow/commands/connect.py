@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING, Any
 import click
 from click.core import ParameterSource
 
-from functions.domain.printable import printable
+from functions.domain.objects.printable import printable
 from regrow.commands.options import in_an_account
 from regrow.errors import NotReadError
 from regrow.installation import Account

@@ -48,7 +48,7 @@ def history(
             raise click.UsageError("--wait and --html need a machine.")
         _show_overview(installation, start, target.output)
         return
-    from regrow.following import follow, read_patiently
+    from regrow.operations.following import follow, read_patiently
     from regrow.texts import history_text
     from regrow.texts.output import show
 

@@ -6,7 +6,7 @@ from pathlib import Path
 
 import click
 
-from functions.domain.printable import command_line, quoted
+from functions.domain.objects.printable import command_line, quoted
 from regrow.cluster.file.first_file import KUBERNETES, first_file
 
 

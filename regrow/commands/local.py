@@ -12,7 +12,7 @@ from typing import NoReturn
 
 import click
 
-from functions.domain.printable import command_line
+from functions.domain.objects.printable import command_line
 from regrow import PROJECT
 from regrow.errors import NOT_READ, UserMustActError
 

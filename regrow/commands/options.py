@@ -13,15 +13,12 @@ from typing import Any, TextIO
 
 import click
 
-from functions.domain.printable import quoted
-from regrow.advice import LOCAL_VARIABLE, remember_options, with_options
+from functions.domain.objects.printable import quoted
+from regrow.basics.advice import LOCAL_VARIABLE, remember_options, with_options
 from regrow.commands.local import run_lab
 from regrow.installation import (
     Account,
-    Installation,
     Target,
-    find_installation,
-    installed_clusters,
 )
 
 _MINUTES_PER_UNIT = {"": 1, "m": 1, "h": 60, "d": 1440}
@@ -29,21 +26,6 @@ _CLEARING = ("subnet_ids", "security_group_ids", "alarm_email", "slack", "webhoo
 """In `regrow deploy`, an empty value of these options removes the deployed value."""
 _WEEK_MINUTES = 10_080
 """A pause lasts a week at most, and the functions list the machines that ended in the last week."""
-
-
-def installation_or_none(target: Target) -> Installation | None:
-    """Return Regrow's functions, or None if the cluster must be read without them.
-
-    That is the case if the user names a context of the kubeconfig, or if the account has no
-    installation. --cluster must not name the installation of another cluster than --context.
-    """
-    if not target.context:
-        return find_installation(target.account, target.cluster)
-    if target.cluster and target.cluster in installed_clusters(target.account):
-        from regrow.existing.connecting import connect_cluster
-
-        connect_cluster(target)
-    return None
 
 
 def _run_in_local_cluster(_: click.Context, __: click.Parameter, wanted: bool) -> None:
@@ -194,6 +176,18 @@ with_html = click.option(
     help="Write a page about the machine to this file.",
 )
 
+with_file = click.argument("file", type=click.Path(exists=True, dir_okay=False, path_type=Path))
+"""Adds the argument FILE, the description of a cluster, to a command."""
+with_output = click.option("-o", "--output", type=click.Choice(["table", "json"]), default="table")
+"""Adds the option --output to a command that has no `Target`."""
+with_build_dir = click.option(
+    "--build-dir",
+    type=click.Path(file_okay=False, path_type=Path),
+    help="Where to build the functions.",
+)
+without_waiting = click.option(
+    "--now", is_flag=True, help="Do not wait until Regrow has cleaned up after dead machines."
+)
 allow_downgrade = click.option(
     "--allow-downgrade", is_flag=True, help="Also replace a newer version of Regrow."
 )
@@ -248,6 +242,21 @@ def time_of(typed: str) -> datetime:
             f"{quoted(typed)} is not a time such as '2027-03-01 14:30'."
         ) from error
     return at.replace(tzinfo=at.tzinfo or UTC)
+
+
+def _as_field(
+    _context: click.Context, _option: click.Parameter, typed: str | None
+) -> dict[str, str]:
+    """Return the field `at` of a request, if the user names a time."""
+    return {} if typed is None else {"at": time_of(typed).isoformat()}
+
+
+with_snapshot_time = click.option(
+    "--at",
+    metavar="TIME",
+    callback=_as_field,
+    help="Use no snapshot after this time, such as '2027-03-01 14:30'. Without an offset: UTC.",
+)
 
 
 def minutes_of(duration: str) -> int:

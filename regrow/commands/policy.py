@@ -11,8 +11,8 @@ from typing import TYPE_CHECKING, Any
 
 import click
 
-from functions.domain.printable import quoted
-from regrow.advice import follow_up
+from functions.domain.objects.printable import quoted
+from regrow.basics.advice import follow_up
 from regrow.commands.options import in_an_account
 from regrow.errors import deployment_errors
 from regrow.installation import Account

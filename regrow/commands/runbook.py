@@ -8,8 +8,8 @@ from typing import TYPE_CHECKING
 
 import click
 
-from functions.domain.printable import quoted
-from functions.domain.urgency import urgency_of
+from functions.domain.alerts.urgency import urgency_of
+from functions.domain.objects.printable import quoted
 from regrow.commands.options import completing
 
 if TYPE_CHECKING:

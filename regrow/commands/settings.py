@@ -7,7 +7,7 @@ from dataclasses import asdict
 
 import click
 
-from functions.domain.printable import excerpt
+from functions.domain.objects.printable import excerpt
 from regrow.asking import Confirmation, ask_first, carry_out
 from regrow.commands.options import of_a_cluster
 from regrow.installation import Target

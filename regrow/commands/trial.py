@@ -7,7 +7,7 @@ from pathlib import Path
 
 import click
 
-from functions.domain.printable import quoted
+from functions.domain.objects.printable import quoted
 from regrow.asking import Confirmation, ask_first
 from regrow.commands.options import account_rules, completing, in_an_account, with_its_folder
 from regrow.installation import Account

@@ -15,7 +15,7 @@ from urllib.parse import urlsplit
 
 import click
 
-from functions.domain.printable import printable
+from functions.domain.objects.printable import printable
 from functions.errors import ConfigurationError, RegrowError
 from regrow.commands.options import with_context
 from regrow.errors import IN_TROUBLE, NOT_READ, UserMustActError

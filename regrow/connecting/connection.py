@@ -13,7 +13,7 @@ from functools import cached_property, partial
 from pathlib import Path
 from typing import TYPE_CHECKING
 
-from functions.domain.printable import quoted
+from functions.domain.objects.printable import quoted
 from regrow.aws import names
 from regrow.connecting.credential import Credential
 from regrow.connecting.tunnel import Tunnel

@@ -7,8 +7,8 @@ from dataclasses import dataclass
 
 import click
 
-from functions.domain.printable import quoted
-from functions.domain.resources import ROLE_TAG, Role
+from functions.domain.objects.printable import quoted
+from functions.domain.objects.resources import ROLE_TAG, Role
 from regrow.aws.groups import groups_with
 from regrow.errors import NotReadError, UserMustActError, aws_errors
 from regrow.installation import Account

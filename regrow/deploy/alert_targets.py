@@ -10,7 +10,7 @@ from urllib.parse import urlsplit
 
 from botocore.exceptions import BotoCoreError, ClientError
 
-from functions.domain.printable import command_line, printable, quoted
+from functions.domain.objects.printable import command_line, printable, quoted
 from regrow.aws.template_files import REMEDIATOR, parameters, wrong_with
 from regrow.basics.errors import DeploymentError
 

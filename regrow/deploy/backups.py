@@ -15,8 +15,8 @@ from typing import Any
 from botocore.exceptions import ClientError
 
 from functions.clients.aws import error_code
-from functions.domain.policy import Protection
-from functions.domain.printable import quoted
+from functions.domain.objects.printable import quoted
+from functions.domain.policy.policy import Protection
 from regrow.aws import names, template_files
 from regrow.aws.backups import HAS_KEY, READERS, has_key, key_alias
 from regrow.aws.lookups import is_denied

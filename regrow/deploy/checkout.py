@@ -17,7 +17,7 @@ from typing import Any
 import boto3
 import click
 
-from functions.domain.printable import command_line
+from functions.domain.objects.printable import command_line
 from regrow.basics.errors import DeploymentError
 from regrow.basics.version import own_version
 from regrow.deploy.packaging.chalice_project import (

@@ -8,7 +8,7 @@ from dataclasses import replace
 from functools import partial
 from typing import Any
 
-from functions import setting_rows as rows
+from functions import setting_defaults as rows
 from regrow import PROJECT
 from regrow.aws import names
 from regrow.aws.permission_checks import permission_checks

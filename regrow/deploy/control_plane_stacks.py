@@ -9,8 +9,8 @@ from __future__ import annotations
 import json
 from typing import Any
 
-from functions.domain.policy import Protection
-from functions.domain.upkeep import Task
+from functions.domain.etcd.upkeep import Task
+from functions.domain.policy.policy import Protection
 from regrow.aws import names
 from regrow.aws.template_files import CLUSTER, Template, with_long_names
 from regrow.deploy.journal_resources import journals_document, journals_policy

@@ -13,7 +13,7 @@ from typing import Any
 from botocore.exceptions import ClientError
 
 from functions.clients.autoscaling import AutoScalingClient
-from functions.domain.printable import command_line
+from functions.domain.objects.printable import command_line
 from functions.settings import Settings
 from regrow.aws import names
 from regrow.aws.account_rules import AccountRules

@@ -12,7 +12,7 @@ from pathlib import Path
 from typing import Any
 from urllib.parse import urlsplit
 
-from functions.domain.printable import command_line
+from functions.domain.objects.printable import command_line
 from regrow import PROJECT
 from regrow.aws import names
 from regrow.aws.account_rules import AccountRules

@@ -7,8 +7,8 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Iterator
 
-from functions.domain.printable import command_line
-from functions.domain.resources import REBALANCE_PROCESS, REFRESH_PROCESS, Group, Role
+from functions.domain.objects.printable import command_line
+from functions.domain.objects.resources import REBALANCE_PROCESS, REFRESH_PROCESS, Group, Role
 
 
 def forgotten_work(groups: Iterable[Group]) -> Iterator[str]:

@@ -12,7 +12,7 @@ from dataclasses import dataclass
 from datetime import timedelta
 from typing import Any
 
-from functions.domain.resources import CLUSTER_TAG, OWN_HOOK_PREFIX, Transition
+from functions.domain.objects.resources import CLUSTER_TAG, OWN_HOOK_PREFIX, Transition
 from functions.settings import Settings
 from regrow.aws.groups import groups_with
 from regrow.basics.errors import DeploymentError

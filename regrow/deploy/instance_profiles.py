@@ -11,16 +11,16 @@ import json
 from collections.abc import Iterable, Mapping
 from functools import cache, partial
 
-from functions import setting_rows as rows
+from functions import setting_defaults as rows
 from functions.clients.ec2 import Ec2Client
-from functions.domain.facts import Unknown
-from functions.domain.instance_profiles import ENFORCED_ROLES, SETTING_OF, profile_name
-from functions.domain.printable import printable
-from functions.domain.resources import Role
-from regrow.advice import follow_up
+from functions.domain.machine.facts import Unknown
+from functions.domain.objects.printable import printable
+from functions.domain.objects.resources import Role
+from functions.domain.policy.instance_profiles import ENFORCED_ROLES, SETTING_OF, profile_name
 from regrow.aws import names
 from regrow.aws.lookups import if_allowed
 from regrow.aws.stack import describe
+from regrow.basics.advice import follow_up
 from regrow.basics.errors import DeploymentError
 from regrow.basics.progress import Say
 from regrow.deploy.function_configuration import Configuration

@@ -6,7 +6,7 @@ import json
 import shlex
 from typing import Any
 
-from functions.domain.known_lines import CAUSES, REMOVED, SECRETS
+from functions.domain.machine.known_lines import CAUSES, REMOVED, SECRETS
 from regrow.aws import names
 
 _OLD_IMAGE = "its image is too old; run `regrow create FILE --new-image` and `regrow renew`"

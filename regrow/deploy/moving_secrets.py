@@ -17,7 +17,7 @@ from functools import partial
 
 from botocore.exceptions import ClientError
 
-from functions.domain.printable import command_line
+from functions.domain.objects.printable import command_line
 from regrow.aws import kms_keys
 from regrow.aws.groups import control_planes
 from regrow.aws.kms_keys import DEFAULT_KEY, SLACK, StoredSecret

@@ -6,7 +6,7 @@ from collections.abc import Mapping
 from functools import partial
 from typing import Any
 
-from functions.domain.printable import command_line
+from functions.domain.objects.printable import command_line
 from regrow.aws import names
 from regrow.aws.waiting import GaveUpError, wait_for
 from regrow.basics.progress import Say

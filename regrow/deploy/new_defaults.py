@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterator, Mapping
 from dataclasses import dataclass
 
-from functions import setting_rows as rows
+from functions import setting_defaults as rows
 from regrow.aws import names
 from regrow.aws.permission_checks import Need
 from regrow.deploy.previous import PreviousDeployment

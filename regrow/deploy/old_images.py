@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from typing import Any
 
-from functions.domain.printable import names
-from functions.domain.resources import CLUSTER_TAG
+from functions.domain.objects.printable import names
+from functions.domain.objects.resources import CLUSTER_TAG
 from regrow.aws.image_features import FROM_BACKUP, TAG, has_feature
 from regrow.aws.living_machines import ALIVE
 from regrow.aws.lookups import listed

@@ -13,9 +13,9 @@ from enum import Enum, auto
 from functools import cached_property
 from typing import Any
 
-from functions import setting_rows as rows
-from functions.domain.policy import Mode, Protection
-from functions.domain.printable import command_line
+from functions import setting_defaults as rows
+from functions.domain.objects.printable import command_line
+from functions.domain.policy.policy import Mode, Protection
 from regrow.aws import names
 from regrow.aws.kms_keys import recorded_key
 from regrow.aws.lookups import if_allowed

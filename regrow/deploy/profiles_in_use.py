@@ -11,11 +11,11 @@ from botocore.exceptions import BotoCoreError, ClientError
 
 from functions.clients.autoscaling import AutoScalingClient
 from functions.clients.ec2 import Ec2Client
-from functions.domain.assess import VerdictKind
-from functions.domain.facts import Unknown, read_or_unknown
-from functions.domain.instance_profiles import profile_name
-from functions.domain.printable import printable
-from functions.domain.resources import Group, Instance, InstanceId, Role
+from functions.domain.machine.assess import VerdictKind
+from functions.domain.machine.facts import Unknown, read_or_unknown
+from functions.domain.objects.printable import printable
+from functions.domain.objects.resources import Group, Instance, InstanceId, Role
+from functions.domain.policy.instance_profiles import profile_name
 from functions.stored_names import verdict_name
 from regrow.aws import names
 from regrow.basics.progress import Say

@@ -16,8 +16,8 @@ from typing import Any
 
 from botocore.exceptions import ClientError
 
-from functions.domain.printable import excerpt, quoted
-from functions.domain.resources import CLUSTER_TAG
+from functions.domain.objects.printable import excerpt, quoted
+from functions.domain.objects.resources import CLUSTER_TAG
 from regrow.aws import kms_keys, names
 from regrow.aws.account_rules import AccountRules
 from regrow.aws.kms_keys import DEFAULT_KEY, ENABLING, KEY_OUTPUT, READERS

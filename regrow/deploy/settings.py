@@ -7,9 +7,9 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Mapping
 
-from functions import setting_rows as rows
-from functions.domain.policy import Protection, RestoreMode
-from functions.domain.printable import quoted
+from functions import setting_defaults as rows
+from functions.domain.objects.printable import quoted
+from functions.domain.policy.policy import Protection, RestoreMode
 from functions.settings import Settings
 from regrow.aws.backups import key_alias
 from regrow.basics.errors import DeploymentError

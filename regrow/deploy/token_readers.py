@@ -14,9 +14,9 @@ from typing import Any
 
 from botocore.exceptions import ClientError
 
-from functions import setting_rows as rows
+from functions import setting_defaults as rows
 from functions.clients.aws import error_code
-from functions.domain.resources import CLUSTER_TAG, Role
+from functions.domain.objects.resources import CLUSTER_TAG, Role
 from regrow.aws import names
 from regrow.aws.kms_keys import DEFAULT_KEY, through_parameters
 from regrow.aws.lookups import is_denied

@@ -8,7 +8,7 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from typing import Any
 
-from functions.domain.printable import command_line
+from functions.domain.objects.printable import command_line
 from regrow.aws import names
 from regrow.basics.changes import old_and_new
 from regrow.basics.errors import DeploymentError

@@ -13,7 +13,7 @@ from functools import partial
 from pathlib import Path
 from typing import Any
 
-from functions import setting_rows as rows
+from functions import setting_defaults as rows
 from regrow.aws import names
 from regrow.aws.template_files import REMEDIATOR, with_long_names
 from regrow.deploy.chalice_run import LOGS_KEPT_DAYS, LOOPS, SWEEP_IS_NOT_REPEATED

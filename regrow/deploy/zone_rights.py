@@ -7,7 +7,7 @@ from collections.abc import Iterable, Iterator, Mapping, Sequence
 from functools import partial
 from typing import Any
 
-from functions.domain.resources import SURVIVE_ZONES_TAG, Group
+from functions.domain.objects.resources import SURVIVE_ZONES_TAG, Group
 from functions.zones.shifting import shiftable
 from regrow.aws import names
 from regrow.aws.stack import remove_stack, standing

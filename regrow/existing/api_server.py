@@ -19,9 +19,9 @@ import click
 import yaml
 from kubernetes.client import ApiException
 
-from functions.domain.printable import excerpt
-from functions.domain.resources import Instance
-from regrow.advice import follow_up
+from functions.domain.objects.printable import excerpt
+from functions.domain.objects.resources import Instance
+from regrow.basics.advice import follow_up
 from regrow.errors import UserMustActError
 from regrow.existing.cluster import ApiServer
 from regrow.existing.eks import EksCluster, eks_clusters, names_in_tags

@@ -11,10 +11,10 @@ from typing import Any, Self
 import click
 from kubernetes.dynamic import DynamicClient
 
-from functions.domain.node_matching import match_nodes
-from functions.domain.printable import printable, quoted
-from functions.domain.resources import CLUSTER_TAG, Group, Instance, InstanceId, Node, Role
-from regrow.advice import follow_up
+from functions.domain.machine.node_matching import match_nodes
+from functions.domain.objects.printable import printable, quoted
+from functions.domain.objects.resources import CLUSTER_TAG, Group, Instance, InstanceId, Node, Role
+from regrow.basics.advice import follow_up
 from regrow.deploy.packaging.chalice_project import Network
 from regrow.deploy.previous import PreviousDeployment
 from regrow.errors import UserMustActError

@@ -11,9 +11,9 @@ from kubernetes import client
 from functions.clients.autoscaling import AutoScalingClient
 from functions.clients.ec2 import Ec2Client
 from functions.clients.kubernetes_api import node_of
-from functions.domain.node_matching import match_nodes
-from functions.domain.printable import command_line, excerpt
-from functions.domain.resources import (
+from functions.domain.machine.node_matching import match_nodes
+from functions.domain.objects.printable import command_line, excerpt
+from functions.domain.objects.resources import (
     CLUSTER_TAG,
     MANAGED_NODE_GROUP_TAG,
     ROLE_TAG,
@@ -23,7 +23,7 @@ from functions.domain.resources import (
     Node,
     Role,
 )
-from regrow.advice import follow_up
+from regrow.basics.advice import follow_up
 from regrow.deploy.previous import PreviousDeployment, read_previous
 from regrow.deploy.settings import API_CA, API_SERVER
 from regrow.errors import UserMustActError

@@ -8,10 +8,11 @@ from typing import Any
 import yaml
 from kubernetes import client
 
-from functions.domain.ending import has_api_address
-from functions.domain.printable import printable
-from functions.domain.resources import Instance
-from regrow.advice import follow_up
+from functions.domain.etcd.ending import has_api_address
+from functions.domain.objects.printable import printable
+from functions.domain.objects.resources import Instance
+from regrow.aws.preflight import Check
+from regrow.basics.advice import follow_up
 from regrow.errors import UserMustActError
 from regrow.existing.cluster import ConnectedCluster
 from regrow.existing.control_plane_programs import AGENT_FIX, WAKE_AGENT, online, running
@@ -19,7 +20,6 @@ from regrow.existing.control_plane_roles import MachineRole, roles_of
 from regrow.existing.launch_templates import templates_of
 from regrow.existing.stopping import machine_of
 from regrow.existing.unsaved_files import UnsavedFiles, read_unsaved_files
-from regrow.preflight import Check
 
 _KOPS_LABEL = "kops.k8s.io/"
 _NOT_FOUND = 404

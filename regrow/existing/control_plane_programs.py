@@ -10,8 +10,8 @@ from typing import Any
 
 import click
 
-from functions.domain.known_lines import without_secrets
-from functions.domain.resources import Instance, InstanceId, InstanceState
+from functions.domain.machine.known_lines import without_secrets
+from functions.domain.objects.resources import Instance, InstanceId, InstanceState
 from infra.node.base.plain_pods import PROGRAMS, STATE
 from regrow.aws import run_command
 from regrow.aws.waiting import GaveUpError, wait_for

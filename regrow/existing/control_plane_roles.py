@@ -10,7 +10,7 @@ from typing import Any
 from botocore.exceptions import ClientError
 
 from functions.clients.aws import error_code
-from regrow.advice import follow_up
+from regrow.basics.advice import follow_up
 from regrow.basics.changes import Action, Change
 from regrow.basics.progress import Say
 from regrow.deploy.control_plane_stacks import policy_name

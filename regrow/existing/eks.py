@@ -14,7 +14,7 @@ from typing import Any
 from botocore.exceptions import ClientError
 
 from functions.clients.aws import error_code
-from functions.domain.resources import Instance
+from functions.domain.objects.resources import Instance
 from regrow.aws import names
 from regrow.basics.changes import Action, Change, old_and_new
 from regrow.basics.progress import Say

@@ -14,12 +14,16 @@ from botocore.exceptions import ClientError
 from functions.clients.autoscaling import AutoScalingClient
 from functions.clients.aws import error_code
 from functions.clients.ec2 import Ec2Client
-from functions.domain.durations import duration_text
-from functions.domain.lifecycle_hooks import HOLD_LAUNCHES_TAG, HOOK_TIMEOUT_S, HOOKS_OF_HEAL
-from functions.domain.lifecycle_hooks import LAUNCH_HOOK as LAUNCH_HOOK
-from functions.domain.lifecycle_hooks import TERMINATE_HOOK as TERMINATE_HOOK
-from functions.domain.printable import printable
-from functions.domain.resources import (
+from functions.domain.objects.durations import duration_text
+from functions.domain.objects.lifecycle_hooks import (
+    HOLD_LAUNCHES_TAG,
+    HOOK_TIMEOUT_S,
+    HOOKS_OF_HEAL,
+)
+from functions.domain.objects.lifecycle_hooks import LAUNCH_HOOK as LAUNCH_HOOK
+from functions.domain.objects.lifecycle_hooks import TERMINATE_HOOK as TERMINATE_HOOK
+from functions.domain.objects.printable import printable
+from functions.domain.objects.resources import (
     CLUSTER_TAG,
     JOINS_TAG,
     MODE_TAG,
@@ -31,7 +35,7 @@ from functions.domain.resources import (
     InstanceState,
     Transition,
 )
-from functions.domain.stage_tags import tags_of
+from functions.domain.policy.stage_tags import tags_of
 from regrow.basics.changes import Action, Change, old_and_new
 from regrow.basics.progress import Say
 from regrow.installation import Account

@@ -13,14 +13,18 @@ from datetime import timedelta
 import click
 
 from functions.clients.autoscaling import AutoScalingClient
-from functions.domain.lifecycle_hooks import HOLD_LAUNCHES_TAG, HOOK_TIMEOUT_S, HOOKS_OF_HEAL
-from functions.domain.policy import Mode, Protection
-from functions.domain.repair_policy import NEWER_TAGS, REPAIR_FLAPPING_TAG, repair_policy_of
-from functions.domain.resources import MODE_TAG, SURVIVE_ZONES_TAG, Group, Role
-from functions.domain.stage_tags import tags_to_heal
+from functions.domain.objects.lifecycle_hooks import (
+    HOLD_LAUNCHES_TAG,
+    HOOK_TIMEOUT_S,
+    HOOKS_OF_HEAL,
+)
+from functions.domain.objects.resources import MODE_TAG, SURVIVE_ZONES_TAG, Group, Role
+from functions.domain.policy.policy import Mode, Protection
+from functions.domain.policy.repair_policy import NEWER_TAGS, REPAIR_FLAPPING_TAG, repair_policy_of
+from functions.domain.policy.stage_tags import tags_to_heal
 from functions.settings import Settings
-from regrow.advice import follow_up, in_code
 from regrow.asking import Confirmation, carry_out, if_it_fails
+from regrow.basics.advice import follow_up, in_code
 from regrow.basics.changes import Change, Plan
 from regrow.deploy.configuring import settings_changes
 from regrow.deploy.hook_timeouts import Hook, reject_long_deadlines

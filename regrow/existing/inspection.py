@@ -23,15 +23,14 @@ from functions.clients.ec2 import Ec2Client
 from functions.clients.kubernetes import KubernetesClient
 from functions.clients.launch_templates import LaunchTemplatesClient
 from functions.clients.load_balancing import LoadBalancingClient
-from functions.domain.alerts import Finding
-from functions.domain.confirmed_conditions import ConditionRecord
-from functions.domain.facts import Absent, StoredState
-from functions.domain.instance_profiles import AllowedProfiles
-from functions.domain.node_matching import match_nodes, writes
-from functions.domain.policy import Mode, Policy
-from functions.domain.printable import quoted
-from functions.domain.requests import ReconcileRequest
-from functions.domain.resources import (
+from functions.domain.alerts.messages import Finding
+from functions.domain.disruption.zones import ZoneRecord
+from functions.domain.machine.confirmed_conditions import ConditionRecord
+from functions.domain.machine.facts import Absent, StoredState
+from functions.domain.machine.node_matching import match_nodes, writes
+from functions.domain.objects.printable import quoted
+from functions.domain.objects.requests import ReconcileRequest
+from functions.domain.objects.resources import (
     CLUSTER_TAG,
     MANAGED_NODE_GROUP_TAG,
     ROLE_TAG,
@@ -42,7 +41,8 @@ from functions.domain.resources import (
     Node,
     Role,
 )
-from functions.domain.zones import ZoneRecord
+from functions.domain.policy.instance_profiles import AllowedProfiles
+from functions.domain.policy.policy import Mode, Policy
 from functions.errors import RetryableError
 from functions.reconcile.decision import Decision, apply_guards, decide
 from functions.reconcile.ports import Ports

@@ -11,16 +11,17 @@ from urllib.parse import urlsplit
 from kubernetes import client
 
 from functions.control_planes.api_outage import api_address_warnings
-from functions.domain.printable import command_line
-from functions.domain.resources import CLUSTER_TAG
-from functions.domain.size_limit import size_warnings
-from regrow.advice import follow_up
+from functions.domain.objects.printable import command_line
+from functions.domain.objects.resources import CLUSTER_TAG
+from functions.domain.policy.size_limit import size_warnings
 from regrow.aws.global_names import GlobalNames
 from regrow.aws.groups import groups_with
 from regrow.aws.lookups import if_allowed
+from regrow.aws.preflight import Check
 from regrow.aws.quotas import concurrency_checks
 from regrow.aws.template_files import REMEDIATOR, SNAPSHOTS, with_long_names
 from regrow.aws.way_out import endpoint_warnings, refuse_closed_subnets
+from regrow.basics.advice import follow_up
 from regrow.basics.errors import DeploymentError
 from regrow.basics.version import numbers_of
 from regrow.deploy.deploying import reject_ended_runtime
@@ -35,7 +36,6 @@ from regrow.existing.group_tags import other_hook_notes
 from regrow.existing.kubelet_port import PORT, missing_rules
 from regrow.existing.owners import limits
 from regrow.installation import Account
-from regrow.preflight import Check
 
 _OLDEST_KUBERNETES = (1, 30)
 """Admission policies, which limit the functions, are stable since this version."""

@@ -14,19 +14,20 @@ from pathlib import Path
 import click
 from botocore.exceptions import ClientError
 
-from functions.domain.policy import Mode, Protection
+from functions.domain.policy.policy import Mode, Protection
 from functions.errors import FailureKind
 from regrow import PROJECT
-from regrow.advice import follow_up
-from regrow.alert_receivers import receiver_warning
 from regrow.asking import Confirmation, carry_out
 from regrow.aws import names
 from regrow.aws.account_rules import AccountRules
 from regrow.aws.lookups import is_denied
+from regrow.aws.preflight import require_checks
 from regrow.aws.waiting import GaveUpError, wait_for
+from regrow.basics.advice import follow_up
 from regrow.basics.changes import Change, Plan
 from regrow.basics.progress import Progress
 from regrow.basics.version import own_version
+from regrow.deploy.alert_receivers import receiver_warning
 from regrow.deploy.backups import BackupChoices
 from regrow.deploy.deployer import Choices, Deployer
 from regrow.deploy.instance_profiles import other_settings
@@ -34,6 +35,7 @@ from regrow.deploy.moving_secrets import history_changes, replacements
 from regrow.deploy.packaging.build_folder import project_of, single_deployment
 from regrow.deploy.packaging.chalice_project import Network
 from regrow.deploy.previous import Origin
+from regrow.deploy.secret_readers import exposures
 from regrow.deploy.secrets_key import SecretsKey, stores_secrets
 from regrow.deploy.settings import MODE
 from regrow.errors import NotReadError, UserMustActError
@@ -56,8 +58,6 @@ from regrow.existing.stopping import healed_groups
 from regrow.existing.tokens import accounts_of, new_tokens
 from regrow.existing.written import write_files
 from regrow.installation import Installation, Target, require_installation
-from regrow.preflight import require_checks
-from regrow.secret_readers import exposures
 
 _ANSWERS_WITHIN_S = 60.0
 """AWS needs some time until it knows new rights of the functions."""

@@ -16,10 +16,10 @@ from typing import Any
 
 import click
 
-from functions.domain.printable import quoted
-from functions.domain.resources import VERSION_TAG
+from functions.domain.objects.printable import quoted
+from functions.domain.objects.resources import VERSION_TAG
 from functions.settings import LABEL_PAIR
-from regrow.advice import follow_up
+from regrow.basics.advice import follow_up
 from regrow.cluster.file.cluster_spec import KUBELET_SETTABLE_LABELS
 from regrow.errors import UserMustActError
 from regrow.existing.launch_templates import (

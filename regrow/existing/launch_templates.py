@@ -10,7 +10,7 @@ from typing import Any
 from botocore.exceptions import ClientError
 
 from functions.clients.aws import error_code, read_tags
-from functions.domain.resources import VERSION_TAG
+from functions.domain.objects.resources import VERSION_TAG
 from regrow.aws import names
 from regrow.aws.groups import group_named, groups_with
 from regrow.basics.errors import DeploymentError

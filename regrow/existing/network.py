@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import Any
 
-from functions.domain.resources import Group
+from functions.domain.objects.resources import Group
 from regrow.aws.way_out import refuse_closed_subnets
 from regrow.basics.errors import DeploymentError
 from regrow.deploy.packaging.chalice_project import Network

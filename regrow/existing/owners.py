@@ -4,15 +4,21 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Iterator, Mapping
 
-from functions.domain.group_owners import Owner, cloud_labels, lifecycle_hooks, own_tags, owner_of
-from functions.domain.lifecycle_hooks import (
+from functions.domain.objects.lifecycle_hooks import (
     HOLD_LAUNCHES_TAG,
     HOOKS_OF_HEAL,
     LAUNCH_HOOK,
     TERMINATE_HOOK,
 )
-from functions.domain.policy import Mode
-from functions.domain.resources import MODE_TAG, Group
+from functions.domain.objects.resources import MODE_TAG, Group
+from functions.domain.policy.group_owners import (
+    Owner,
+    cloud_labels,
+    lifecycle_hooks,
+    own_tags,
+    owner_of,
+)
+from functions.domain.policy.policy import Mode
 
 _LIMITS = {
     Owner.KOPS: (

@@ -12,9 +12,8 @@ from functools import partial
 
 import click
 
-from functions.domain.policy import Mode, Protection
-from functions.domain.printable import command_line, excerpt
-from functions.domain.resources import (
+from functions.domain.objects.printable import command_line, excerpt
+from functions.domain.objects.resources import (
     CLUSTER_TAG,
     MODE_TAG,
     ROLE_TAG,
@@ -24,15 +23,17 @@ from functions.domain.resources import (
     InstanceState,
     Role,
 )
-from functions.domain.stage_tags import tags_of
-from regrow.advice import follow_up, in_code
+from functions.domain.policy.policy import Mode, Protection
+from functions.domain.policy.stage_tags import tags_of
 from regrow.asking import Confirmation, carry_out
 from regrow.aws import names
 from regrow.aws.account_rules import AccountRules
 from regrow.aws.backups import what_stays
 from regrow.aws.permission_checks import permission_checks
+from regrow.aws.preflight import require_checks
 from regrow.aws.stack import describe, remove_stack, standing
 from regrow.aws.stack_changes import stack_changes
+from regrow.basics.advice import follow_up, in_code
 from regrow.basics.changes import Action, Change, Kind, Plan
 from regrow.basics.version import is_older, own_version
 from regrow.deploy.backups import BackupChoices, Backups
@@ -66,7 +67,6 @@ from regrow.existing.group_tags import (
 )
 from regrow.existing.installing import sweep_now
 from regrow.installation import Account, Target, find_installation
-from regrow.preflight import require_checks
 
 ALL = "control-planes"
 """`regrow heal` and `regrow observe` accept this in place of a group's name."""

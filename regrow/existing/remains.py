@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Iterator
 
-from functions.domain.resources import Group
+from functions.domain.objects.resources import Group
 from regrow.aws import names
 from regrow.aws.backups import what_stays
 from regrow.aws.volume_snapshots import staying_snapshots

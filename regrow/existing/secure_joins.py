@@ -20,14 +20,21 @@ import click
 from kubernetes import client
 
 from functions.clients.ec2 import Ec2Client
-from functions.domain.policy import Mode
-from functions.domain.resources import JOINS_TAG, MODE_TAG, Group, Instance, InstanceId, Node
-from regrow.advice import follow_up, in_code
+from functions.domain.objects.resources import (
+    JOINS_TAG,
+    MODE_TAG,
+    Group,
+    Instance,
+    InstanceId,
+    Node,
+)
+from functions.domain.policy.policy import Mode
 from regrow.asking import Confirmation, carry_out
 from regrow.aws import names
 from regrow.aws.account_rules import AccountRules
 from regrow.aws.stack import standing
 from regrow.aws.stack_changes import stack_changes
+from regrow.basics.advice import follow_up, in_code
 from regrow.basics.changes import Action, Change, Plan
 from regrow.basics.progress import Say
 from regrow.basics.version import numbers_of

@@ -7,9 +7,9 @@ from __future__ import annotations
 
 from collections.abc import Collection, Iterator
 
-from functions.domain.policy import Mode
+from functions.domain.policy.policy import Mode
 from functions.settings import Settings
-from regrow.advice import follow_up
+from regrow.basics.advice import follow_up
 from regrow.basics.changes import Action, Change
 from regrow.basics.version import is_older, other_version, own_version
 from regrow.deploy.configuring import settings_changes

@@ -17,11 +17,10 @@ from functions.clients.ec2 import Ec2Client
 from functions.clients.kubernetes import KubernetesClient
 from functions.clients.load_balancing import LoadBalancingClient
 from functions.clients.table.state_store import StateStore
-from functions.domain.facts import Unknown, read_or_unknown
-from functions.domain.node_matching import serves_at_secondary, shares_address
-from functions.domain.pod_marks import MARKS_ANNOTATION
-from functions.domain.policy import Mode
-from functions.domain.resources import (
+from functions.domain.machine.facts import Unknown, read_or_unknown
+from functions.domain.machine.node_matching import serves_at_secondary, shares_address
+from functions.domain.machine.pod_marks import MARKS_ANNOTATION
+from functions.domain.objects.resources import (
     CLUSTER_TAG,
     MODE_TAG,
     OUTDATED_TAINT,
@@ -33,14 +32,15 @@ from functions.domain.resources import (
     Role,
     Transition,
 )
+from functions.domain.policy.policy import Mode
 from functions.reconcile.plan import RemoveMarks
 from functions.reconcile.ports import Kubernetes, LoadBalancing
 from functions.reconcile.steps.marks import set_marks_annotation
 from functions.reconcile.steps.node import restore
-from regrow.advice import follow_up
 from regrow.asking import if_it_fails
 from regrow.aws import names
 from regrow.aws.waiting import GaveUpError, wait_for
+from regrow.basics.advice import follow_up
 from regrow.basics.changes import Action, Change
 from regrow.basics.progress import Say
 from regrow.errors import NotReadError, UserMustActError

@@ -12,15 +12,15 @@ from pathlib import Path
 from typing import TYPE_CHECKING
 
 from functions.clients.own_tokens import ACCOUNTS
-from functions.domain.lifecycle_hooks import (
+from functions.domain.objects.lifecycle_hooks import (
     HOLD_LAUNCHES_TAG,
     HOOKS_OF_HEAL,
     LAUNCH_HOOK,
     TERMINATE_HOOK,
 )
-from functions.domain.policy import Mode
-from functions.domain.resources import CLUSTER_TAG, JOINS_TAG, MODE_TAG
-from functions.domain.stage_tags import tags_of, tags_to_heal
+from functions.domain.objects.resources import CLUSTER_TAG, JOINS_TAG, MODE_TAG
+from functions.domain.policy.policy import Mode
+from functions.domain.policy.stage_tags import tags_of, tags_to_heal
 from regrow import PROJECT
 from regrow.aws import names
 from regrow.basics.version import VERSION_VARIABLE, own_version

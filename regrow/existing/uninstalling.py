@@ -19,13 +19,13 @@ import click
 
 from functions.clients.autoscaling import AutoScalingClient
 from functions.clients.ec2 import Ec2Client
-from functions.domain.policy import Mode
-from functions.domain.resources import CLUSTER_TAG, MODE_TAG, Group, Role
-from regrow.advice import follow_up
+from functions.domain.objects.resources import CLUSTER_TAG, MODE_TAG, Group, Role
+from functions.domain.policy.policy import Mode
 from regrow.asking import Confirmation, carry_out
 from regrow.aws import names
 from regrow.aws.backups import authorities_path
 from regrow.aws.stack import describe, remove_stack
+from regrow.basics.advice import follow_up
 from regrow.basics.changes import Action, Change, Kind, Plan
 from regrow.basics.progress import Progress
 from regrow.cluster.create.removing import delete_parameters

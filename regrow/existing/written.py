@@ -11,10 +11,10 @@ from typing import TYPE_CHECKING
 
 import yaml
 
-from functions.domain.lifecycle_hooks import HOOK_TIMEOUT_S
-from functions.domain.printable import command_line
-from functions.domain.resources import CLUSTER_TAG, MODE_TAG
-from functions.domain.stage_tags import tags_of, tags_to_heal
+from functions.domain.objects.lifecycle_hooks import HOOK_TIMEOUT_S
+from functions.domain.objects.printable import command_line
+from functions.domain.objects.resources import CLUSTER_TAG, MODE_TAG
+from functions.domain.policy.stage_tags import tags_of, tags_to_heal
 from regrow import PROJECT
 from regrow.aws import names
 from regrow.aws.kms_keys import KEY_OUTPUT, own_alias

@@ -11,7 +11,7 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
-from functions.domain.printable import excerpt, printable, quoted
+from functions.domain.objects.printable import excerpt, printable, quoted
 from regrow.basics.errors import DeploymentError
 from regrow.basics.typed_files import read_bytes
 from regrow.basics.yaml_files import yaml_documents

@@ -19,7 +19,7 @@ from kubernetes import client
 
 from functions.clients.kubernetes import KubernetesClient
 from functions.clients.kubernetes_api import Credentials
-from functions.domain.printable import excerpt, printable, quoted
+from functions.domain.objects.printable import excerpt, printable, quoted
 from regrow.errors import UserMustActError
 from regrow.kubeconfig.files import (
     NO_USER,

@@ -19,7 +19,7 @@ from math import inf
 from pathlib import Path
 from urllib.parse import quote
 
-from functions.domain.printable import excerpt, quoted
+from functions.domain.objects.printable import excerpt, quoted
 from regrow.kubeconfig.files import Fields, KubeconfigError, field_content, read_file
 
 _EXEC_V1BETA1 = "client.authentication.k8s.io/v1beta1"

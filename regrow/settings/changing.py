@@ -10,19 +10,19 @@ from datetime import UTC, datetime
 import click
 
 from functions.catalogue import GROUP_TAGS, Entry
-from functions.domain.condition_rules import RULE_TAG, rule_errors
-from functions.domain.instance_profiles import SETTING_OF
-from functions.domain.lifecycle_hooks import HOLD_LAUNCHES_TAG
-from functions.domain.pause_settings import invalid_pauses, pauses_from_tags
-from functions.domain.printable import quoted
-from functions.domain.renewal_tags import WINDOW_TAG, read_renewal_tags, usual_spelling
-from functions.domain.repair_policy import RepairPolicy, repair_policy_of
-from functions.domain.resources import JOINS_TAG, MODE_TAG, Group
-from functions.domain.silent_hosts import MOVE_PODS_TAG
-from functions.domain.urgency import MINIMAL_ALARMS
+from functions.domain.alerts.urgency import MINIMAL_ALARMS
+from functions.domain.machine.pause_settings import invalid_pauses, pauses_from_tags
+from functions.domain.machine.silent_hosts import MOVE_PODS_TAG
+from functions.domain.objects.lifecycle_hooks import HOLD_LAUNCHES_TAG
+from functions.domain.objects.printable import quoted
+from functions.domain.objects.resources import JOINS_TAG, MODE_TAG, Group
+from functions.domain.policy.condition_rules import RULE_TAG, rule_errors
+from functions.domain.policy.instance_profiles import SETTING_OF
+from functions.domain.policy.renewal_tags import WINDOW_TAG, read_renewal_tags, usual_spelling
+from functions.domain.policy.repair_policy import RepairPolicy, repair_policy_of
 from functions.settings import FREQUENT_SNAPSHOTS, SAVE_JOURNALS
 from functions.sweep.group_setup import local_volumes_errors
-from regrow.advice import in_code
+from regrow.basics.advice import in_code
 from regrow.basics.changes import Plan
 from regrow.deploy.configuring import limits_changes, settings_changes
 from regrow.deploy.deployed_limits import as_changes

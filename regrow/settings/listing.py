@@ -12,9 +12,9 @@ import click
 
 from functions.catalogue import GROUP_TAGS, SETTINGS, Entry
 from functions.clients.autoscaling import AutoScalingClient
-from functions.domain.condition_rules import RULE_TAG
-from functions.domain.printable import printable, quoted
-from functions.domain.resources import Group
+from functions.domain.objects.printable import printable, quoted
+from functions.domain.objects.resources import Group
+from functions.domain.policy.condition_rules import RULE_TAG
 from regrow.deploy.monitoring.limits import read_limits
 from regrow.deploy.monitoring.template import with_alarms
 from regrow.deploy.previous import PreviousDeployment

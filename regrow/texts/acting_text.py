@@ -5,7 +5,7 @@ from __future__ import annotations
 from datetime import UTC, datetime
 from typing import TYPE_CHECKING
 
-from regrow.advice import follow_up
+from regrow.basics.advice import follow_up
 
 if TYPE_CHECKING:
     from regrow.texts.words import Answer

@@ -9,7 +9,7 @@ from pathlib import Path
 import click
 
 from functions.admin.incidents import Incident, incidents, step_names, time_of
-from functions.domain.printable import printable
+from functions.domain.objects.printable import printable
 from regrow.texts.evidence_text import sections, summary
 from regrow.texts.page import Event, Page, Phase, render
 from regrow.texts.timeline import outcome, timeline

@@ -7,9 +7,9 @@ from datetime import datetime, timedelta
 
 from rich.console import Group, RenderableType
 
-from functions.domain.printable import names
-from functions.domain.upkeep import YEAR
-from regrow.advice import follow_up
+from functions.domain.etcd.upkeep import YEAR
+from functions.domain.objects.printable import names
+from regrow.basics.advice import follow_up
 from regrow.texts.output import table
 from regrow.texts.words import Answer, time_text
 

@@ -10,7 +10,7 @@ from collections.abc import Iterator
 from rich.console import RenderableType
 from rich.text import Text
 
-from regrow.advice import follow_up
+from regrow.basics.advice import follow_up
 from regrow.texts.output import table
 from regrow.texts.words import Answer
 

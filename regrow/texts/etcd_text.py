@@ -17,7 +17,7 @@ from collections.abc import Mapping
 from rich.console import Group, RenderableType
 from rich.text import Text
 
-from functions.domain.quorum import quorum_size
+from functions.domain.etcd.quorum import quorum_size
 from regrow.texts.output import table
 from regrow.texts.words import Answer, time_text
 

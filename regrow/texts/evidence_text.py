@@ -5,8 +5,8 @@ from __future__ import annotations
 from collections.abc import Iterator, Sequence
 from textwrap import indent
 
-from functions.domain.known_lines import CAUSES, likely_cause
-from functions.domain.machine_evidence import LINES_FOR_CAUSE
+from functions.domain.machine.known_lines import CAUSES, likely_cause
+from functions.domain.machine.machine_evidence import LINES_FOR_CAUSE
 from infra.node.journals import MATCHES
 from regrow.texts.words import Answer, time_text
 

@@ -9,8 +9,8 @@ from itertools import groupby
 from rich.console import Group, RenderableType
 
 from functions.admin.incidents import incidents
-from functions.domain.durations import duration_text
-from functions.domain.printable import excerpt, printable
+from functions.domain.objects.durations import duration_text
+from functions.domain.objects.printable import excerpt, printable
 from regrow.texts.output import table
 from regrow.texts.timeline import Line, outcome, timeline
 from regrow.texts.words import Answer, plan_text
@@ -117,8 +117,8 @@ def _minute(at: str) -> str:
 def observed(observations: Sequence[Answer], group: str) -> str:
     """Return what Regrow would have done in a group that it only observes.
 
-    Each observation is one problem of one machine; see `functions.domain.observation`. `group` is
-    the name in the heading, and may also be that of the whole cluster.
+    Each observation is one problem of one machine; see `functions.domain.machine.observation`.
+    `group` is the name in the heading, and may also be that of the whole cluster.
     """
     if not observations:
         return f"Regrow has seen no trouble in {printable(group)}."

@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Iterator, Sequence
 from textwrap import indent
 
-from functions.domain.alert_texts import sentence
+from functions.domain.alerts.alert_texts import sentence
 from regrow.texts import obstacles_text
 from regrow.texts.output import NOT_INSTALLED, waits
 from regrow.texts.renewal_text import progress

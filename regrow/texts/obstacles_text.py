@@ -10,8 +10,8 @@ import shlex
 from collections.abc import Iterator
 from datetime import timedelta
 
-from functions.domain.durations import duration_text
-from regrow.advice import follow_up
+from functions.domain.objects.durations import duration_text
+from regrow.basics.advice import follow_up
 from regrow.texts.words import STEP_WORDS, Answer, time_text
 
 _OTHER_STEPS = {

@@ -15,8 +15,8 @@ from rich.segment import Segment
 from rich.table import Table
 from rich.text import Text
 
-from functions.domain.printable import printable_lines
-from regrow.advice import COMMAND, for_this_cluster
+from functions.domain.objects.printable import printable_lines
+from regrow.basics.advice import COMMAND, for_this_cluster
 
 NOT_INSTALLED = "Regrow is not installed here. Your own credentials were used."
 

@@ -9,9 +9,9 @@ from __future__ import annotations
 from collections.abc import Iterator
 from datetime import datetime, timedelta
 
-from functions.domain.alert_texts import sentence
-from functions.domain.durations import duration_text
-from regrow.advice import follow_up
+from functions.domain.alerts.alert_texts import sentence
+from functions.domain.objects.durations import duration_text
+from regrow.basics.advice import follow_up
 from regrow.texts.words import Answer
 
 

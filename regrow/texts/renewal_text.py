@@ -12,8 +12,8 @@ from datetime import datetime
 from rich.console import RenderableType
 from rich.text import Text
 
-from functions.domain.alert_texts import named, sentence
-from regrow.advice import follow_up
+from functions.domain.alerts.alert_texts import named, sentence
+from regrow.basics.advice import follow_up
 from regrow.texts.output import indented
 from regrow.texts.words import Answer, counted
 

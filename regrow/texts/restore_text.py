@@ -8,9 +8,9 @@ from __future__ import annotations
 from collections.abc import Iterator, Sequence
 from datetime import UTC, datetime, timedelta
 
-from functions.domain.alert_texts import sentence
-from functions.domain.durations import duration_text
-from regrow.advice import follow_up
+from functions.domain.alerts.alert_texts import sentence
+from functions.domain.objects.durations import duration_text
+from regrow.basics.advice import follow_up
 from regrow.texts import readiness_text
 from regrow.texts.words import Answer, time_text
 

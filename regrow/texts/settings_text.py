@@ -8,7 +8,7 @@ from itertools import groupby
 from rich.console import Group, RenderableType
 from rich.text import Text
 
-from functions.domain.printable import excerpt
+from functions.domain.objects.printable import excerpt
 from regrow.texts.output import table
 from regrow.texts.words import Answer
 

@@ -23,11 +23,11 @@ from rich.console import Group, RenderableType
 from rich.table import Table
 from rich.text import Text
 
-from functions.domain.alert_texts import named
-from functions.domain.pause_settings import UPGRADE_PAUSE_REASON
+from functions.domain.alerts.alert_texts import named
+from functions.domain.machine.pause_settings import UPGRADE_PAUSE_REASON
 from functions.errors import FailureKind
-from regrow.advice import follow_up
 from regrow.aws import names
+from regrow.basics.advice import follow_up
 from regrow.errors import IN_TROUBLE, NOT_READ
 from regrow.texts import (
     certificates_text,

@@ -8,7 +8,7 @@ from dataclasses import dataclass
 from datetime import datetime
 
 from functions.admin.incidents import Incident, incidents, time_of
-from functions.domain.durations import duration_text
+from functions.domain.objects.durations import duration_text
 from regrow.texts.words import STEP_WORDS, Answer
 
 _REPORTS = frozenset(

@@ -8,7 +8,7 @@ import subprocess
 from collections.abc import Iterator
 from pathlib import Path
 
-from functions.domain.printable import excerpt
+from functions.domain.objects.printable import excerpt
 from regrow.aws.account_rules import AccountRules
 from regrow.aws.trial_names import TAG
 from regrow.cluster.file.first_file import INSTANCE_TYPE, KUBERNETES, first_file

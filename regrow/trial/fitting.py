@@ -7,7 +7,7 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
-from functions.domain.printable import quoted
+from functions.domain.objects.printable import quoted
 from regrow.aws import names
 from regrow.aws.account_rules import AccountRules
 from regrow.aws.free_plan import forbidden_types

@@ -5,12 +5,12 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 
-from regrow.advice import follow_up
+from regrow.aws.preflight import Check
 from regrow.aws.quotas import Needs
 from regrow.aws.trial_names import removal
+from regrow.basics.advice import follow_up
 from regrow.basics.tables import aligned
 from regrow.cluster.file.first_file import INSTANCE_TYPE
-from regrow.preflight import Check
 from regrow.trial.scene import Script
 
 MOST_USD = 6.0

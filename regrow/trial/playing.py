@@ -10,7 +10,7 @@ from datetime import UTC, datetime
 import click
 from kubernetes import client
 
-from functions.domain.printable import printable_lines
+from functions.domain.objects.printable import printable_lines
 from regrow.aws import names, trial_names
 from regrow.aws.free_plan import NOT_ELIGIBLE
 from regrow.aws.stack import outputs, standing

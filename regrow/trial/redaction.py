@@ -6,7 +6,7 @@ import re
 from collections.abc import Iterable
 from typing import Any
 
-from functions.domain.known_lines import without_secrets
+from functions.domain.machine.known_lines import without_secrets
 
 _ALIASES = {
     "ARN": r"arn:aws[\w-]*:[^\s\"'`]*[^\s\"'`.,;:)]",

@@ -16,12 +16,13 @@ from tempfile import TemporaryDirectory
 
 import click
 
-from functions.domain.printable import printable_lines
-from regrow.advice import follow_up
+from functions.domain.objects.printable import printable_lines
 from regrow.asking import Confirmation
 from regrow.aws import trial_names
 from regrow.aws.account_rules import AccountRules
+from regrow.aws.preflight import require_checks
 from regrow.aws.quotas import concurrency_checks, quota_checks
+from regrow.basics.advice import follow_up
 from regrow.basics.progress import Progress
 from regrow.basics.tables import aligned
 from regrow.basics.version import own_version
@@ -40,7 +41,6 @@ from regrow.errors import (
     aws_errors,
 )
 from regrow.installation import Account
-from regrow.preflight import require_checks
 from regrow.trial import plan
 from regrow.trial.cluster import NotTriedError, TrialCluster
 from regrow.trial.fitting import write_fitting_file

@@ -12,7 +12,7 @@ from typing import Any
 from botocore.exceptions import ClientError
 from kubernetes import client
 
-from functions.domain.printable import excerpt
+from functions.domain.objects.printable import excerpt
 from regrow.aws.launches import lasting_refusal
 from regrow.aws.reports import failed_launch
 from regrow.basics.errors import DeploymentError

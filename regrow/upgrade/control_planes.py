@@ -13,8 +13,8 @@ from botocore.exceptions import ClientError
 
 from functions.clients.command_answers import read_snapshot
 from functions.clients.table.state_store import StateStore
-from functions.domain.printable import printable
-from functions.domain.snapshots import snapshot_key, with_saved_authorities
+from functions.domain.etcd.snapshots import snapshot_key, with_saved_authorities
+from functions.domain.objects.printable import printable
 from functions.errors import RegrowError
 from infra.node.base.machine import ETCD_MANIFEST
 from infra.node.base.upgrade_lock import UNFINISHED

@@ -5,7 +5,7 @@ from __future__ import annotations
 from dataclasses import dataclass, replace
 from typing import Any
 
-from functions.domain.resources import VERSION_TAG
+from functions.domain.objects.resources import VERSION_TAG
 from regrow.basics.errors import DeploymentError
 from regrow.basics.progress import Say
 from regrow.cluster.create.checking import check

@@ -7,17 +7,17 @@ from contextlib import contextmanager
 from dataclasses import dataclass
 from typing import Any
 
-from functions.domain.pause_settings import UPGRADE_PAUSE_REASON
+from functions.domain.machine.pause_settings import UPGRADE_PAUSE_REASON
 from infra.node.patch_etcd import PATCHED
-from regrow.advice import follow_up
 from regrow.aws.shell import ScriptError
+from regrow.basics.advice import follow_up
 from regrow.basics.errors import DeploymentError
 from regrow.basics.progress import Say
 from regrow.basics.version import is_older, own_version
 from regrow.cluster.images.versions import Version
-from regrow.following import read_patiently
 from regrow.installation import Installation
-from regrow.renewing import RenewalRefusedError, follow_renewals, renewal_request
+from regrow.operations.following import read_patiently
+from regrow.operations.renewal import RenewalRefusedError, follow_renewals, renewal_request
 from regrow.texts import renewal_text, status_text
 from regrow.texts.words import Answer
 from regrow.upgrade.control_planes import ControlPlanes

@@ -9,14 +9,14 @@ from collections.abc import Collection, Iterable
 from dataclasses import replace
 from datetime import datetime
 
-from functions.domain.circuit_breaker import (
+from functions.domain.objects.resources import InstanceId
+from functions.domain.policy.circuit_breaker import (
     GIVEN_UP_AFTER,
     CircuitBreaker,
     InstanceHealth,
     Limits,
     find_open_breakers,
 )
-from functions.domain.resources import InstanceId
 from regrow.vsphere.facts import Facts, Power, Vm
 
 _WORKERS = "the workers"

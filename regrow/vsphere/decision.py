@@ -10,11 +10,11 @@ from dataclasses import dataclass, replace
 from datetime import datetime, timedelta
 from enum import Enum
 
-from functions.domain.leases import CHECK_EVERY
-from functions.domain.pause_settings import annotation_setting
-from functions.domain.planned_reboots import PLANNED_WORK_ENDS_WITHIN, is_in_maintenance
-from functions.domain.repair_policy import FORGET_ATTEMPTS_AFTER, RepairAction, RepairPolicy
-from functions.domain.resources import FENCED_ANNOTATION, Node
+from functions.domain.machine.pause_settings import annotation_setting
+from functions.domain.machine.planned_reboots import PLANNED_WORK_ENDS_WITHIN, is_in_maintenance
+from functions.domain.objects.leases import CHECK_EVERY
+from functions.domain.objects.resources import FENCED_ANNOTATION, Node
+from functions.domain.policy.repair_policy import FORGET_ATTEMPTS_AFTER, RepairAction, RepairPolicy
 from regrow.vsphere.facts import (
     VCENTER_UNREADABLE,
     EventKind,

@@ -6,8 +6,8 @@ from dataclasses import dataclass
 from datetime import datetime, timedelta
 from enum import Enum, IntEnum
 
-from functions.domain.circuit_breaker import CircuitBreaker
-from functions.domain.resources import Node
+from functions.domain.objects.resources import Node
+from functions.domain.policy.circuit_breaker import CircuitBreaker
 
 _OLDER_ROLES = frozenset({"node-role.kubernetes.io/master", "node-role.kubernetes.io/controlplane"})
 

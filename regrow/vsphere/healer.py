@@ -9,8 +9,8 @@ from datetime import datetime, timedelta
 from threading import Event
 
 from functions.clients.kubernetes import KubernetesClient
-from functions.domain.leases import CHECK_EVERY
-from functions.domain.resources import Node
+from functions.domain.objects.leases import CHECK_EVERY
+from functions.domain.objects.resources import Node
 from functions.errors import ConfigurationError, ConflictError, RegrowError, RetryableError
 from regrow.vsphere.decision import HEALTHY, Change, Decision, decide
 from regrow.vsphere.facts import Facts, Mode, Vm

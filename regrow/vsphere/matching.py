@@ -6,8 +6,8 @@ from collections import Counter, defaultdict
 from collections.abc import Collection, Iterable
 from uuid import UUID
 
-from functions.domain.printable import listed
-from functions.domain.resources import Node
+from functions.domain.objects.printable import listed
+from functions.domain.objects.resources import Node
 from regrow.vsphere.facts import NoVm, Vm
 
 _PROVIDER = "vsphere://"

@@ -11,9 +11,9 @@ from datetime import datetime, timedelta
 from typing import NamedTuple
 
 from functions.clients.kubernetes import KubernetesClient
-from functions.domain.circuit_breaker import CircuitBreaker, leases_unreadable
-from functions.domain.leases import Lease, LeaseReading, add_reading, late_leases
-from functions.domain.resources import Node
+from functions.domain.objects.leases import Lease, LeaseReading, add_reading, late_leases
+from functions.domain.objects.resources import Node
+from functions.domain.policy.circuit_breaker import CircuitBreaker, leases_unreadable
 from functions.errors import RegrowError
 from regrow.vsphere.breakers import breakers_for, open_breakers
 from regrow.vsphere.facts import VCENTER_UNREADABLE, Facts, Kubelet, NoVm, Vm

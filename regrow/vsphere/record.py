@@ -13,8 +13,8 @@ from dataclasses import dataclass
 from datetime import datetime
 from enum import Enum
 
-from functions.domain.resources import Node
-from functions.domain.timestamps import parse_timestamp
+from functions.domain.objects.resources import Node
+from functions.domain.objects.timestamps import parse_timestamp
 
 RECORD_ANNOTATION = "regrow.dev/vsphere-repairs"
 

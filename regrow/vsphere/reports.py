@@ -10,8 +10,8 @@ from typing import NamedTuple
 
 from functions.clients import webhook
 from functions.clients.kubernetes import KubernetesClient
-from functions.domain.alerts import NodeEvent
-from functions.domain.resources import Node
+from functions.domain.alerts.messages import NodeEvent
+from functions.domain.objects.resources import Node
 from functions.errors import PermanentError, RegrowError
 from functions.events.chat_text import chat_text, chat_title
 from regrow.vsphere.decision import HEALTHY, WAITING, Change, Decision

@@ -6,7 +6,7 @@ from typing import Any
 
 from rich.console import Group, RenderableType
 
-from functions.domain.printable import listed
+from functions.domain.objects.printable import listed
 from functions.errors import RegrowError
 from regrow.texts.output import table
 from regrow.vsphere.decision import HEALTHY, decide

@@ -17,7 +17,7 @@ from typing import Any, TypeVar
 
 from pyVmomi import SoapStubAdapter, vim, vmodl
 
-from functions.domain.printable import excerpt
+from functions.domain.objects.printable import excerpt
 from functions.errors import ConfigurationError, RegrowError, RetryableError
 from regrow.vsphere.facts import EventKind, Power, Vm, VmEvent
 from regrow.vsphere.record import Outcome, Repair

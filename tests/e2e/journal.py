@@ -6,7 +6,7 @@ import json
 from pathlib import Path
 from typing import Any
 
-from functions.domain.requests import ALL_CONTROL_PLANES
+from functions.domain.objects.requests import ALL_CONTROL_PLANES
 
 
 class Journal:

@@ -15,8 +15,8 @@ from uuid import uuid4
 from kubernetes import client, config
 from urllib3.exceptions import HTTPError
 
-from functions.domain.requests import ALL_LEASES, ReconcileRequest
-from functions.domain.resources import InstanceId
+from functions.domain.objects.requests import ALL_LEASES, ReconcileRequest
+from functions.domain.objects.resources import InstanceId
 from lab.cluster import COMES_WITHIN_S, Cluster, wait_for
 from lab.drills.helpers.actions import WORKLOAD, invoke_drill
 from lab.drills.helpers.join_checks import see_joins

@@ -14,9 +14,9 @@ import pytest
 from kubernetes import client
 
 from functions.clients.kubernetes import KubernetesClient
-from functions.domain.drain_policy import DrainPolicy, OnDeadline, PodRule
-from functions.domain.resources import Pod
-from functions.reconcile.plans.pod_eviction import (
+from functions.domain.objects.resources import Pod
+from functions.domain.policy.drain_policy import DrainPolicy, OnDeadline, PodRule
+from functions.reconcile.plans.eviction_order import (
     CORDON_HOLDS_AFTER,
     LOCAL_DATA,
     RECREATED,

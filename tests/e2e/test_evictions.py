@@ -10,7 +10,7 @@ import pytest
 from kubernetes import client
 
 from functions.clients.kubernetes import KubernetesClient
-from functions.domain.resources import CORDONED_ANNOTATION, DRAINING_ANNOTATION, Node, Pod
+from functions.domain.objects.resources import CORDONED_ANNOTATION, DRAINING_ANNOTATION, Node, Pod
 from functions.errors import ConflictError, RetryableError
 from lab.cluster import wait_for
 from tests.e2e.pods import (

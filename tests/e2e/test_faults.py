@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import pytest
 
-from lab.bench.agent import look_after
 from tests.e2e.scene import Scene
+from tools.bench.agent import look_after
 
 NODE_NOT_READY_AFTER_S = 40.0
 

@@ -13,9 +13,9 @@ from kubernetes import client, config
 
 from functions.clients.kubernetes import KubernetesClient
 from functions.clients.parameters import read_credentials
-from functions.domain.alerts import NodeEvent
-from functions.domain.facts import Absent
-from functions.domain.resources import Node, Pod, Taint
+from functions.domain.alerts.messages import NodeEvent
+from functions.domain.machine.facts import Absent
+from functions.domain.objects.resources import Node, Pod, Taint
 from functions.errors import ConflictError
 from lab.cluster import wait_for
 from tests.e2e.identities import identity

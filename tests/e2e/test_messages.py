@@ -8,8 +8,8 @@ from typing import Any
 
 import pytest
 
-from functions.domain.requests import ReconcileRequest
-from functions.domain.resources import InstanceId
+from functions.domain.objects.requests import ReconcileRequest
+from functions.domain.objects.resources import InstanceId
 from lab.cluster import wait_for
 from tests.e2e.scene import Scene, sample
 from tests.e2e.sights import see_cluster

@@ -24,10 +24,10 @@ from functions.clients.sns import AlertsClient
 from functions.clients.ssm_commands import SsmCommandsClient
 from functions.clients.table.state_store import StateStore
 from functions.clients.zonal_shifts import ZonalShiftsClient
-from functions.domain.assess import VerdictKind
-from functions.domain.facts import InstanceRecord
-from functions.domain.requests import ReconcileRequest
-from functions.domain.resources import InstanceId, Role
+from functions.domain.machine.assess import VerdictKind
+from functions.domain.machine.facts import InstanceRecord
+from functions.domain.objects.requests import ReconcileRequest
+from functions.domain.objects.resources import InstanceId, Role
 from functions.reconcile.instance_pass import run_pass
 from functions.reconcile.ports import Ports
 from functions.settings import Settings

@@ -12,7 +12,7 @@ import pytest
 from botocore.exceptions import ClientError
 
 from functions.clients.tcp_probe import probe
-from functions.domain.silent_hosts import KUBELET_PORT, Probe
+from functions.domain.machine.silent_hosts import KUBELET_PORT, Probe
 from lab.drills.helpers.host_faults import host_dies, host_is_mended
 from lab.light.servers import Ports
 from lab.light.volumes import ZONE

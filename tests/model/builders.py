@@ -6,8 +6,7 @@ from dataclasses import replace
 from datetime import UTC, datetime, timedelta
 from typing import Unpack
 
-from functions.domain.circuit_breaker import ClusterHealth
-from functions.domain.facts import (
+from functions.domain.machine.facts import (
     Case,
     Facts,
     InstanceRecord,
@@ -16,8 +15,8 @@ from functions.domain.facts import (
     Phase,
     StoredState,
 )
-from functions.domain.join_records import Approval, JoinRecord, JoinState
-from functions.domain.resources import (
+from functions.domain.objects.join_records import Approval, JoinRecord, JoinState
+from functions.domain.objects.resources import (
     CLUSTER_TAG,
     CONTROL_PLANE_LABEL,
     CORDONED_ANNOTATION,
@@ -36,6 +35,7 @@ from functions.domain.resources import (
     Role,
     Taint,
 )
+from functions.domain.policy.circuit_breaker import ClusterHealth
 from functions.settings import Settings
 from tests.model.changes import (
     ApprovalChanges,

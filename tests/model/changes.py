@@ -6,8 +6,7 @@ from collections.abc import Mapping
 from datetime import datetime
 from typing import TypedDict
 
-from functions.domain.circuit_breaker import ClusterHealth
-from functions.domain.facts import (
+from functions.domain.machine.facts import (
     Absent,
     Case,
     FailedLaunch,
@@ -17,10 +16,9 @@ from functions.domain.facts import (
     StoredState,
     Unknown,
 )
-from functions.domain.join_records import Admission, Approval, Invitation, JoinRecord
-from functions.domain.notice import Notice, ScheduledEvent
-from functions.domain.repair_policy import FailedStatusCheck, RepairRecord
-from functions.domain.resources import (
+from functions.domain.objects.join_records import Admission, Approval, Invitation, JoinRecord
+from functions.domain.objects.notice import Notice, ScheduledEvent
+from functions.domain.objects.resources import (
     Condition,
     Instance,
     InstanceId,
@@ -30,6 +28,8 @@ from functions.domain.resources import (
     Taint,
     Target,
 )
+from functions.domain.policy.circuit_breaker import ClusterHealth
+from functions.domain.policy.repair_policy import FailedStatusCheck, RepairRecord
 
 
 class InstanceChanges(TypedDict, total=False):

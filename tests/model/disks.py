@@ -15,10 +15,10 @@ from dataclasses import dataclass, field, replace
 from datetime import datetime, timedelta
 from typing import TYPE_CHECKING, Any
 
-from functions.domain.etcd import EtcdMember, StoredSnapshot, Versions
-from functions.domain.membership import Membership
-from functions.domain.rehearsal import Rehearsal, Rehearsals
-from functions.domain.resources import InstanceId, InstanceState, Node
+from functions.domain.etcd.members import EtcdMember, StoredSnapshot, Versions
+from functions.domain.etcd.membership import Membership
+from functions.domain.etcd.rehearsal import Rehearsal, Rehearsals
+from functions.domain.objects.resources import InstanceId, InstanceState, Node
 from infra.node.etcd_data.member_data import BUMP
 from infra.node.etcd_data.restore_record import (
     FREEZING,

@@ -5,7 +5,7 @@ from __future__ import annotations
 from dataclasses import replace
 from typing import Any
 
-from functions.domain.etcd import ETCD, Etcd, EtcdMember, StaticPod
+from functions.domain.etcd.members import ETCD, Etcd, EtcdMember, StaticPod
 from tests.model.builders import machine
 
 

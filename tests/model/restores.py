@@ -6,12 +6,9 @@ from dataclasses import replace
 from datetime import timedelta
 from typing import Any
 
-from functions.domain.etcd import StoredSnapshot, Versions
-from functions.domain.facts import Pause, Unknown
-from functions.domain.membership import NEVER
-from functions.domain.policy import Policy, RestoreMode
-from functions.domain.resources import GroupInstance, Instance, InstanceId, InstanceState, Role
-from functions.domain.restore import (
+from functions.domain.etcd.members import StoredSnapshot, Versions
+from functions.domain.etcd.membership import NEVER
+from functions.domain.etcd.restore import (
     ControlPlane,
     Database,
     Evidence,
@@ -24,6 +21,15 @@ from functions.domain.restore import (
     RestoreStep,
     Stage,
 )
+from functions.domain.machine.facts import Pause, Unknown
+from functions.domain.objects.resources import (
+    GroupInstance,
+    Instance,
+    InstanceId,
+    InstanceState,
+    Role,
+)
+from functions.domain.policy.policy import Policy, RestoreMode
 from tests.model.builders import CLUSTER, NOW, group, machine
 
 A, B, C, NEW = (machine(number) for number in (0xA, 0xB, 0xC, 0xD))

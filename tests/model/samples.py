@@ -7,7 +7,7 @@ from collections.abc import Callable
 from pathlib import Path
 from typing import Any
 
-from functions.domain.requests import ALL_ZONES
+from functions.domain.objects.requests import ALL_ZONES
 
 EVENTS = Path(__file__).parents[2] / "events"
 ONE, TWO, THREE = (f"i-0123456789abcdef{number}" for number in range(3))

@@ -7,7 +7,7 @@ from datetime import timedelta
 
 from hypothesis import strategies as st
 
-from functions.domain.facts import (
+from functions.domain.machine.facts import (
     Absent,
     Facts,
     FailedLaunch,
@@ -16,9 +16,9 @@ from functions.domain.facts import (
     StoredState,
     Unknown,
 )
-from functions.domain.join_records import JoinState
-from functions.domain.notice import SPOT_NOTICE, Cause, Notice, ScheduledEvent
-from functions.domain.resources import (
+from functions.domain.objects.join_records import JoinState
+from functions.domain.objects.notice import SPOT_NOTICE, Cause, Notice, ScheduledEvent
+from functions.domain.objects.resources import (
     CLUSTER_TAG,
     DRAINING_ANNOTATION,
     GROUP_TAG,

@@ -7,8 +7,16 @@ from dataclasses import dataclass, field, replace
 from datetime import datetime, timedelta
 from typing import TYPE_CHECKING
 
-from functions.domain.resources import InstanceId
-from functions.domain.upkeep import YEAR, Certificate, DatabaseSize, Outcome, Report, Task, Upkeep
+from functions.domain.etcd.upkeep import (
+    YEAR,
+    Certificate,
+    DatabaseSize,
+    Outcome,
+    Report,
+    Task,
+    Upkeep,
+)
+from functions.domain.objects.resources import InstanceId
 from tests.model.builders import NOW
 
 if TYPE_CHECKING:

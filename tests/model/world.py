@@ -14,27 +14,33 @@ from threading import RLock
 from typing import Any
 
 from functions.admin.dead_letters import DeadLetter
-from functions.domain.alerts import AlertAttributes, AlertMessage, PendingAlert
-from functions.domain.circuit_breaker import CircuitBreaker
-from functions.domain.confirmed_conditions import ConditionRecord
-from functions.domain.drain_policy import Obstacle
-from functions.domain.etcd import EtcdMember, RunningSnapshot, Snapshot, StaticPod, StoredSnapshot
-from functions.domain.facts import Absent, Case, FailedLaunch, InstanceRecord, Pause
-from functions.domain.health import problem_conditions
-from functions.domain.join_records import Admission, Approval, Invitation, JoinRecord
-from functions.domain.known_groups import KnownGroup
-from functions.domain.leases import LeaseReading
-from functions.domain.lifecycle_hooks import LifecycleHook
-from functions.domain.machine_evidence import MachineEvidence
-from functions.domain.notice import Notice, ScheduledEvent
-from functions.domain.observation import Observation
-from functions.domain.outdated import Launches
-from functions.domain.places import DrainRecord
-from functions.domain.pod_marks import SilentHosts, Undone
-from functions.domain.renewal import Evicted, Renewal, RenewalRequest
-from functions.domain.repair_policy import REPAIR_AT_FAILURES, RepairAction, RepairRecord
-from functions.domain.requests import ReconcileRequest
-from functions.domain.resources import (
+from functions.domain.alerts.messages import AlertAttributes, AlertMessage, PendingAlert
+from functions.domain.disruption.outdated import Launches
+from functions.domain.disruption.saved_volumes import Disk, DiskSnapshot, SavedVolumes
+from functions.domain.disruption.volumes import Volume
+from functions.domain.etcd.members import (
+    EtcdMember,
+    RunningSnapshot,
+    Snapshot,
+    StaticPod,
+    StoredSnapshot,
+)
+from functions.domain.etcd.restore import Restore, RestoreRequest
+from functions.domain.machine.confirmed_conditions import ConditionRecord
+from functions.domain.machine.facts import Absent, Case, FailedLaunch, InstanceRecord, Pause
+from functions.domain.machine.health import problem_conditions
+from functions.domain.machine.machine_evidence import MachineEvidence
+from functions.domain.machine.observation import Observation
+from functions.domain.machine.pod_marks import SilentHosts, Undone
+from functions.domain.machine.sandboxes import PodEvent
+from functions.domain.machine.silent_hosts import Host
+from functions.domain.machine.unplaced_pods import DrainRecord
+from functions.domain.objects.join_records import Admission, Approval, Invitation, JoinRecord
+from functions.domain.objects.leases import LeaseReading
+from functions.domain.objects.lifecycle_hooks import LifecycleHook
+from functions.domain.objects.notice import Notice, ScheduledEvent
+from functions.domain.objects.requests import ReconcileRequest
+from functions.domain.objects.resources import (
     NO_SANDBOX,
     Group,
     GroupInstance,
@@ -46,11 +52,11 @@ from functions.domain.resources import (
     Role,
     Transition,
 )
-from functions.domain.restore import Restore, RestoreRequest
-from functions.domain.sandboxes import PodEvent
-from functions.domain.saved_volumes import Disk, DiskSnapshot, SavedVolumes
-from functions.domain.silent_hosts import Host
-from functions.domain.volumes import Volume
+from functions.domain.policy.circuit_breaker import CircuitBreaker
+from functions.domain.policy.drain_policy import Obstacle
+from functions.domain.policy.known_groups import KnownGroup
+from functions.domain.policy.renewal import Evicted, Renewal, RenewalRequest
+from functions.domain.policy.repair_policy import REPAIR_AT_FAILURES, RepairAction, RepairRecord
 from tests.model.builders import NOW, SETTINGS
 from tests.model.disks import Disks
 from tests.model.upkeep import Upkeeps

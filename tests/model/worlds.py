@@ -10,10 +10,16 @@ from dataclasses import replace
 from datetime import datetime
 from typing import Any, Unpack
 
-from functions.domain.etcd import StoredSnapshot
-from functions.domain.notice import REBALANCE_VALID_FOR, SPOT_NOTICE, Cause, Notice, ScheduledEvent
-from functions.domain.requests import ReconcileRequest
-from functions.domain.resources import (
+from functions.domain.etcd.members import StoredSnapshot
+from functions.domain.objects.notice import (
+    REBALANCE_VALID_FOR,
+    SPOT_NOTICE,
+    Cause,
+    Notice,
+    ScheduledEvent,
+)
+from functions.domain.objects.requests import ReconcileRequest
+from functions.domain.objects.resources import (
     CLUSTER_TAG,
     GROUP_TAG,
     ROLE_TAG,

@@ -9,7 +9,7 @@ from collections.abc import Iterator
 from dataclasses import dataclass, field, replace
 from datetime import datetime
 
-from functions.domain.zones import ShiftKind, ZonalShift, ZoneRecord
+from functions.domain.disruption.zones import ShiftKind, ZonalShift, ZoneRecord
 from functions.errors import RetryableError
 
 _PRECEDENCE = {ShiftKind.AUTOSHIFT: 1, ShiftKind.PRACTICE_RUN: 2}

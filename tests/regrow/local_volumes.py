@@ -1,7 +1,7 @@
 """Give a machine of the model a local volume."""
 
-from functions.domain.node_selectors import NAME_FIELD, NodeSelector, Requirement
-from functions.domain.volumes import Volume
+from functions.domain.disruption.volumes import Volume
+from functions.domain.objects.node_selectors import NAME_FIELD, NodeSelector, Requirement
 
 
 def local_volume(node_name, claim="db/data-0"):

@@ -2,8 +2,8 @@
 
 from dataclasses import replace
 
-from functions.domain.outdated import Launch, Launches
-from functions.domain.resources import TemplateVersion
+from functions.domain.disruption.outdated import Launch, Launches
+from functions.domain.objects.resources import TemplateVersion
 from tests.model.builders import ONE
 from tests.model.world import World
 

@@ -8,7 +8,7 @@ from dataclasses import replace
 import pytest
 
 from functions.admin.commands import handle
-from functions.domain.policy import Mode
+from functions.domain.policy.policy import Mode
 from functions.errors import RefusedError
 from tests.integration.functions.answering import answer_json
 from tests.model.builders import NOW, ONE, SETTINGS, WORKERS, pause

@@ -8,9 +8,9 @@ from pathlib import Path
 
 import pytest
 
+from regrow.aws.preflight import Check
 from regrow.existing.api_server import doubt_about_name
 from regrow.existing.install_checks import _api_name as name_checks
-from regrow.preflight import Check
 
 HOSTS = "127.0.0.1 localhost\n10.0.0.10 cp1 K8s-Api  # 10.0.0.9 api.example.org\n"
 

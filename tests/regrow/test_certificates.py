@@ -8,11 +8,11 @@ from click.testing import CliRunner
 from moto import mock_aws
 
 from functions.clients.table.state_store import StateStore
-from functions.domain.upkeep import YEAR, Certificate, Report, Task, Upkeep
+from functions.domain.etcd.upkeep import YEAR, Certificate, Report, Task, Upkeep
 from regrow.aws.template_files import REMEDIATOR, resources
 from regrow.cli import main
 from regrow.cluster.create.warnings import expiry_warnings
-from regrow.recovering import Found
+from regrow.operations.certificate_recovery import Found
 from regrow.texts import certificates_text
 from tests.model.builders import NOW, ONE
 

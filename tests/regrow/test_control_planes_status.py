@@ -7,8 +7,8 @@ from dataclasses import replace
 
 import pytest
 
-from functions.domain.policy import Mode, Protection
-from functions.domain.resources import JOINS_TAG, MODE_TAG, InstanceId
+from functions.domain.objects.resources import JOINS_TAG, MODE_TAG, InstanceId
+from functions.domain.policy.policy import Mode, Protection
 from functions.settings import Settings
 from tests.faults.helpers.protected import HEAL, Protected
 from tests.faults.helpers.restores import THIRD

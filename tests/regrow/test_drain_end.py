@@ -6,8 +6,8 @@ from datetime import datetime, timedelta
 import pytest
 
 from functions.admin.commands import handle
-from functions.domain.drain_policy import OnDeadline
-from functions.domain.requests import ReconcileRequest
+from functions.domain.objects.requests import ReconcileRequest
+from functions.domain.policy.drain_policy import OnDeadline
 from regrow.texts import machine_text, status_text
 from regrow.texts.output import show
 from regrow.texts.words import time_text

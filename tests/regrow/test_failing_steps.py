@@ -11,10 +11,10 @@ from functions.admin.commands import handle
 from functions.admin.explain import explain_cluster
 from functions.admin.failing_steps import MAX_MACHINES_READ, failing_steps
 from functions.admin.incidents import incidents, step_names
-from functions.domain.drain_policy import OnDeadline
-from functions.domain.facts import FailedLaunch
-from functions.domain.repair_policy import RepairAction
-from functions.domain.resources import CLUSTER_TAG, ROLE_TAG, InstanceState, Pod
+from functions.domain.machine.facts import FailedLaunch
+from functions.domain.objects.resources import CLUSTER_TAG, ROLE_TAG, InstanceState, Pod
+from functions.domain.policy.drain_policy import OnDeadline
+from functions.domain.policy.repair_policy import RepairAction
 from functions.errors import ConfigurationError, FailureKind, RetryableError
 from functions.reconcile.plan import Step
 from regrow.texts import machine_text, status_text

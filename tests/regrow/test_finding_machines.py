@@ -12,7 +12,7 @@ from moto import mock_aws
 
 from functions.clients.autoscaling import AutoScalingClient
 from functions.clients.ec2 import Ec2Client
-from functions.domain.resources import CONTROL_PLANE_LABEL
+from functions.domain.objects.resources import CONTROL_PLANE_LABEL
 from regrow.errors import UserMustActError
 from regrow.existing.inspection import find_machines
 from tests.model.builders import machine, node

@@ -15,7 +15,7 @@ from pathlib import Path
 
 import pytest
 
-from regrow import following
+from regrow.operations import following
 from tests.integration.functions.answering import Answer, Server, answer_json
 from tests.model.builders import ONE, WORKERS
 from tests.regrow.installed import invoked, run

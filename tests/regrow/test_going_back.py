@@ -8,7 +8,7 @@ import boto3
 import pytest
 from moto import mock_aws
 
-from functions.domain.outdated import Launch, Launches
+from functions.domain.disruption.outdated import Launch, Launches
 from tests.faults.helpers.renewals import IMAGE, NEW, OLD
 from tests.faults.helpers.restores import ASK, FIRST, running
 from tests.model.worlds import CONTROL_PLANES

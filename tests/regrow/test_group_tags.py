@@ -7,10 +7,10 @@ import pytest
 from botocore.stub import Stubber
 from moto import mock_aws
 
-from functions.domain.lifecycle_hooks import HOLD_LAUNCHES_TAG
-from functions.domain.repair_policy import RepairPolicy, repair_policy_of
-from functions.domain.resources import CLUSTER_TAG, JOINS_TAG
-from functions.domain.stage_tags import tags_of, tags_to_heal
+from functions.domain.objects.lifecycle_hooks import HOLD_LAUNCHES_TAG
+from functions.domain.objects.resources import CLUSTER_TAG, JOINS_TAG
+from functions.domain.policy.repair_policy import RepairPolicy, repair_policy_of
+from functions.domain.policy.stage_tags import tags_of, tags_to_heal
 from regrow.basics.changes import Plan
 from regrow.existing.group_tags import (
     hook_deletions,

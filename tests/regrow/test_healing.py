@@ -7,8 +7,8 @@ from datetime import timedelta
 
 import pytest
 
-from functions.domain.pod_marks import MARKS_ANNOTATION
-from functions.domain.resources import OUTDATED_TAINT, Taint
+from functions.domain.machine.pod_marks import MARKS_ANNOTATION
+from functions.domain.objects.resources import OUTDATED_TAINT, Taint
 from regrow.errors import UserMustActError
 from regrow.existing import stopping
 from regrow.existing.stopping import (

@@ -15,11 +15,11 @@ import pytest
 
 from functions.admin.commands import handle
 from functions.admin.history import MOST_HISTORIES
-from functions.domain.assess import VerdictKind
-from functions.domain.facts import InstanceRecord
-from functions.domain.policy import Mode
-from functions.domain.repair_policy import RepairAction
-from functions.domain.resources import Role
+from functions.domain.machine.assess import VerdictKind
+from functions.domain.machine.facts import InstanceRecord
+from functions.domain.objects.resources import Role
+from functions.domain.policy.policy import Mode
+from functions.domain.policy.repair_policy import RepairAction
 from functions.errors import RetryableError
 from regrow.texts.case_page import case_page
 from regrow.texts.history_text import history

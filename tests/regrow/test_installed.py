@@ -13,8 +13,8 @@ from typing import Any, get_args
 import pytest
 
 from functions.admin.commands import handle
-from functions.domain.observation import Observation
-from functions.domain.policy import Mode
+from functions.domain.machine.observation import Observation
+from functions.domain.policy.policy import Mode
 from functions.errors import FailureKind, RetryableError
 from functions.reconcile.plan import Step
 from regrow.texts import machine_text, words
@@ -97,7 +97,7 @@ def test_a_machine_that_ec2_still_lists_after_its_cleanup_is_not_reported(
 def test_status_waits_until_the_cluster_is_healthy(
     functions: Server, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr("regrow.commands.reading._READ_EVERY_S", 0)
+    monkeypatch.setattr("regrow.commands.status._READ_EVERY_S", 0)
     worlds = (a_troubled_cluster(), a_cluster())
     functions.answers[:] = [
         Answer(500, b"{}"),
@@ -365,7 +365,7 @@ def test_a_machine_that_cannot_leave_makes_a_cluster_unhealthy(functions: Server
 def test_wait_ends_only_when_no_machine_joins_or_leaves(
     functions: Server, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr("regrow.commands.reading._READ_EVERY_S", 0)
+    monkeypatch.setattr("regrow.commands.status._READ_EVERY_S", 0)
     leaving = a_cluster(3, volumes=False)
     let_go(leaving, ONE)
     functions.answers[:] = [overview(leaving), overview(a_cluster())]
@@ -403,9 +403,9 @@ def test_watch_reads_again_until_it_is_interrupted(functions: Server) -> None:
 
 
 WATCH_FAST = """
-from regrow.commands import reading
+from regrow.commands import status
 from regrow.cli import main
-reading._READ_EVERY_S = 0.1
+status._READ_EVERY_S = 0.1
 main()
 """
 

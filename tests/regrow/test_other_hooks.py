@@ -6,8 +6,8 @@ import boto3
 import pytest
 
 from functions.admin.commands import handle
-from functions.domain.requests import ReconcileRequest
-from functions.domain.resources import Transition
+from functions.domain.objects.requests import ReconcileRequest
+from functions.domain.objects.resources import Transition
 from functions.errors import RetryableError
 from regrow.texts import machine_text, status_text
 from regrow.texts.output import show

@@ -5,7 +5,7 @@ from dataclasses import replace
 import pytest
 
 from functions.admin.commands import handle
-from functions.domain.resources import Pod
+from functions.domain.objects.resources import Pod
 from regrow.texts import machine_text, renewal_text
 from tests.model.builders import ONE, SETTINGS, TWO, WORKERS
 from tests.model.fakes import desk_of

@@ -9,7 +9,7 @@ import pytest
 from click.testing import CliRunner
 from rich.console import Group
 
-from regrow.advice import LOCAL_VARIABLE, follow_up, with_options
+from regrow.basics.advice import LOCAL_VARIABLE, follow_up, with_options
 from regrow.cli import main
 from regrow.commands.options import of_a_cluster
 from regrow.texts.output import indented, show

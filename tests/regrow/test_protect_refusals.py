@@ -9,7 +9,7 @@ import boto3
 import pytest
 from click.testing import CliRunner
 
-from functions.domain.resources import CLUSTER_TAG, ROLE_TAG
+from functions.domain.objects.resources import CLUSTER_TAG, ROLE_TAG
 from regrow.errors import UserMustActError
 from regrow.existing.control_plane_checks import checks, profiles_of, refuse_other_kinds
 from regrow.existing.control_plane_programs import await_agents, program_removals

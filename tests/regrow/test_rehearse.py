@@ -11,7 +11,7 @@ from tests.regrow.installed import invoked, run, serve
 
 @pytest.fixture(autouse=True)
 def cluster(functions, monkeypatch):
-    monkeypatch.setattr("regrow.rehearsing._READ_EVERY_S", 0)
+    monkeypatch.setattr("regrow.operations.rehearsal._READ_EVERY_S", 0)
     cluster = running(ASK)
 
     def before(request):

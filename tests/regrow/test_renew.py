@@ -11,13 +11,12 @@ from typing import Any
 import pytest
 
 from functions.admin.commands import handle, handle_reading
-from functions.domain.facts import Unknown
-from functions.domain.outdated import Launch, Launches
-from functions.domain.renewal import Attempt, Renewal, Stage
-from functions.domain.renewal_tags import MAX_AGE_TAG, PERCENT_TAG, WINDOW_TAG
-from functions.domain.resources import MODE_TAG
+from functions.domain.disruption.outdated import Launch, Launches
+from functions.domain.machine.facts import Unknown
+from functions.domain.objects.resources import MODE_TAG
+from functions.domain.policy.renewal import Attempt, Renewal, Stage
+from functions.domain.policy.renewal_tags import MAX_AGE_TAG, PERCENT_TAG, WINDOW_TAG
 from functions.errors import PermanentError, RefusedError
-from regrow import renewing
 from tests.integration.functions.answering import Server
 from tests.model.builders import NOW, ONE, SETTINGS, TWO, WORKERS
 from tests.model.fakes import desk_of
@@ -35,7 +34,7 @@ FINISHED = replace(RUNNING, stage=Stage.FINISHED, reason="no machine is outdated
 @pytest.fixture
 def world(functions: Server, monkeypatch: pytest.MonkeyPatch) -> World:
     """Both workers are outdated, and the control plane is current."""
-    monkeypatch.setattr(renewing, "_READ_EVERY_S", 0.0)
+    monkeypatch.setattr("regrow.operations.renewal._READ_EVERY_S", 0.0)
     world = a_cluster()
     outdate(world, WORKERS)
     serve(functions, world)

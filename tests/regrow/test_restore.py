@@ -15,8 +15,8 @@ from typing import Any
 import pytest
 
 from functions.admin.commands import handle, handle_reading
-from functions.domain.resources import InstanceState
-from functions.domain.restore import Stage
+from functions.domain.etcd.restore import Stage
+from functions.domain.objects.resources import InstanceState
 from functions.errors import PermanentError, RefusedError, RetryableError
 from functions.settings import Settings
 from tests.faults.helpers.restores import (
@@ -40,7 +40,7 @@ from tests.regrow.installed import invoked, run, serve
 
 @pytest.fixture(autouse=True)
 def without_waits(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("regrow.commands.restoring._READ_EVERY_S", 0)
+    monkeypatch.setattr("regrow.commands.restore._READ_EVERY_S", 0)
 
 
 def served(

@@ -4,9 +4,9 @@ from dataclasses import replace
 from datetime import timedelta
 
 from functions.admin.commands import handle
-from functions.domain.pause_settings import UPGRADE_PAUSE_REASON
-from functions.domain.requests import ALL_ZONES
-from functions.domain.zones import ZoneRecord
+from functions.domain.disruption.zones import ZoneRecord
+from functions.domain.machine.pause_settings import UPGRADE_PAUSE_REASON
+from functions.domain.objects.requests import ALL_ZONES
 from functions.errors import RetryableError
 from regrow.texts import status_text
 from tests.faults.helpers.driving import Drive, run_for

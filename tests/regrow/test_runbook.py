@@ -6,13 +6,13 @@ import pytest
 from click.shell_completion import ShellComplete
 from click.testing import CliRunner
 
-from lab.pages.anchors import with_anchors
 from lab.paths import CHECKOUT
 from regrow.cli import main
 from regrow.deploy.monitoring.limits import read_limits
 from regrow.deploy.monitoring.template import alarm_name
 from regrow.texts.runbook_text import alerts, runbooks
 from tests.model.fakes.alerts import ALERT_NAMES
+from tools.pages.anchors import with_anchors
 
 
 def runbook(*arguments):

@@ -9,8 +9,8 @@ import pytest
 import zstandard
 from moto import mock_aws
 
+from regrow.cluster.backup.snapshot_check import why_unusable
 from regrow.installation import Account
-from regrow.snapshot_check import why_unusable
 
 DATA = bytes(range(256)) * 4096
 SNAPSHOT = DATA + hashlib.sha256(DATA).digest()

@@ -7,17 +7,17 @@ from datetime import timedelta
 import pytest
 
 from functions.admin.commands import handle
-from functions.domain.drain_policy import Obstacle
-from functions.domain.outdated import Launch, Launches
-from functions.domain.repair_policy import (
+from functions.domain.alerts.urgency import incident_of
+from functions.domain.disruption.outdated import Launch, Launches
+from functions.domain.objects.requests import ALL_CONTROL_PLANES, ReconcileRequest
+from functions.domain.objects.resources import PAUSE_ANNOTATION, Condition, Pod, TemplateVersion
+from functions.domain.policy.drain_policy import Obstacle
+from functions.domain.policy.repair_policy import (
     REPAIR_SILENT_TAG,
     RepairAction,
     RepairAttempt,
     RepairRecord,
 )
-from functions.domain.requests import ALL_CONTROL_PLANES, ReconcileRequest
-from functions.domain.resources import PAUSE_ANNOTATION, Condition, Pod, TemplateVersion
-from functions.domain.urgency import incident_of
 from functions.errors import ConfigurationError
 from functions.renewal.requests import request_renewal
 from regrow.texts import machine_text, status_text

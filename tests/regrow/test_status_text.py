@@ -10,9 +10,9 @@ from rich.console import Console, Group
 from rich.table import Table
 
 from functions.admin.commands import handle
-from functions.domain.policy import Mode
-from functions.domain.resources import Condition, InstanceState
-from functions.domain.stage_tags import tags_of, tags_to_heal
+from functions.domain.objects.resources import Condition, InstanceState
+from functions.domain.policy.policy import Mode
+from functions.domain.policy.stage_tags import tags_of, tags_to_heal
 from functions.errors import FailureKind, RetryableError
 from regrow.texts import machine_text, status_text
 from regrow.texts.output import indented, show, state_of, table

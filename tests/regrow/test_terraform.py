@@ -13,8 +13,8 @@ from hashlib import sha256
 
 import pytest
 
-from functions.domain.stage_tags import tags_of, tags_to_heal
-from functions.domain.urgency import MINIMAL_ALARMS
+from functions.domain.alerts.urgency import MINIMAL_ALARMS
+from functions.domain.policy.stage_tags import tags_of, tags_to_heal
 from lab.building import opentofu
 from lab.paths import WorldError
 from regrow.aws.kms_keys import is_readable, stored_secrets

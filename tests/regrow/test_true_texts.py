@@ -2,7 +2,7 @@
 
 from datetime import timedelta
 
-from functions.domain.upkeep import YEAR, Certificate, Report, Upkeep
+from functions.domain.etcd.upkeep import YEAR, Certificate, Report, Upkeep
 from tests.faults.helpers.driving import Drive
 from tests.faults.helpers.restores import FIRST, SECOND, THIRD
 from tests.model.builders import NOW, SETTINGS, machine

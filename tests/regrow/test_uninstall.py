@@ -8,7 +8,7 @@ from dataclasses import replace
 import pytest
 from moto import mock_aws
 
-from functions.domain.resources import CLUSTER_TAG, JOINS_TAG, MODE_TAG
+from functions.domain.objects.resources import CLUSTER_TAG, JOINS_TAG, MODE_TAG
 from regrow.errors import UserMustActError
 from regrow.existing.cluster import ApiServer, ExistingCluster
 from regrow.existing.stopping import refuse_if_machines_need_regrow

@@ -9,8 +9,8 @@ from typing import Any, cast
 
 import pytest
 
-from functions.domain.pause_settings import UPGRADE_PAUSE_REASON
-from functions.domain.renewal import Renewal, Stage
+from functions.domain.machine.pause_settings import UPGRADE_PAUSE_REASON
+from functions.domain.policy.renewal import Renewal, Stage
 from regrow.aws.shell import ScriptError
 from regrow.basics.errors import DeploymentError
 from regrow.cluster.images.versions import Version

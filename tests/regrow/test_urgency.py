@@ -3,7 +3,7 @@
 import json
 import re
 
-from functions.domain.urgency import INCIDENTS, URGENT_ALARMS, Urgency, urgency_of
+from functions.domain.alerts.urgency import INCIDENTS, URGENT_ALARMS, Urgency, urgency_of
 from regrow import PROJECT
 from regrow.deploy.monitoring.limits import read_limits
 from regrow.deploy.monitoring.template import template

@@ -13,8 +13,10 @@ from io import StringIO
 from typing import Any
 
 from functions.clients.table.state_store import StateStore
-from functions.domain import etcd, renewal, restore
-from functions.domain.resources import InstanceId
+from functions.domain.etcd import members as etcd
+from functions.domain.etcd import restore
+from functions.domain.objects.resources import InstanceId
+from functions.domain.policy import renewal
 from tests.released.account import CLUSTER, Account, account
 from tests.released.data import read_texts
 from tests.released.kubernetes_api import Json

@@ -9,9 +9,9 @@ from collections import defaultdict
 from dataclasses import replace
 from datetime import timedelta
 
-from functions.domain.repair_policy import RepairAction
-from functions.domain.requests import ReconcileRequest
-from functions.domain.resources import Condition, InstanceState, Pod
+from functions.domain.objects.requests import ReconcileRequest
+from functions.domain.objects.resources import Condition, InstanceState, Pod
+from functions.domain.policy.repair_policy import RepairAction
 from functions.settings import Settings
 from tests.faults.helpers.driving import Drive
 from tests.faults.helpers.operator_actions import change_group

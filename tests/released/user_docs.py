@@ -18,7 +18,7 @@ from lab.releases import RELEASED
 @cache
 def text() -> str:
     navigation = _released("mkdocs.yml").partition("- Develop:")[0]
-    pages = set(re.findall(r"[\w/.-]+\.md", navigation)) - {"lab/bench/README.md"}
+    pages = set(re.findall(r"[\w/.-]+\.md", navigation)) - {"tools/bench/README.md"}
     return "\n\n".join(_released(page.lstrip("/")) for page in sorted(pages))
 
 

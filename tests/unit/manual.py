@@ -12,7 +12,7 @@ PAGES = sorted(
         *CHECKOUT.glob("*.md"),
         *(CHECKOUT / "docs").rglob("*.md"),
         *(CHECKOUT / "events").glob("*.md"),
-        *(CHECKOUT / "lab" / "bench").glob("*.md"),
+        *(CHECKOUT / "tools" / "bench").glob("*.md"),
     ]
 )
 

@@ -11,19 +11,19 @@ import click
 import pytest
 from botocore import xform_name
 
-from lab.bench.__main__ import _parser as bench_parser
 from lab.drills import existing_kinds, kinds
-from lab.pages.anchors import with_anchors
 from regrow.cli import main
 from tests.suites import PARTS
 from tests.unit.manual import CHECKOUT, PAGES, arguments_in_manual, commands, prose
+from tools.bench.__main__ import _parser as bench_parser
+from tools.pages.anchors import with_anchors
 
 SOURCES = sorted(
     source for folder in ("functions", "regrow") for source in (CHECKOUT / folder).rglob("*.py")
 )
 """The messages in these source files also name commands."""
 PATH = re.compile(r"(?:app\.py|(?:docs|events|functions|infra|lab|regrow|tests)/[\w./*-]+)")
-COMMANDS_IN_TEXTS = ("functions/domain/alert_texts.py", "infra/node/limits.json")
+COMMANDS_IN_TEXTS = ("functions/domain/alerts/alert_texts.py", "infra/node/limits.json")
 DRILLS = {*kinds.KINDS, *existing_kinds.KINDS}
 PARTS_AND_GROUPS = {name for part in PARTS.values() for name in (part.name, part.group)}
 AWS_CLI_OPTIONS = {"query", "output", "max-items", "cli-binary-format"}

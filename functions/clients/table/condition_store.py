@@ -9,7 +9,7 @@ from datetime import UTC, datetime
 
 from functions.clients.table.dynamodb import Item, Table
 from functions.clients.table.records import from_json, to_json
-from functions.domain.confirmed_conditions import ConditionRecord
+from functions.domain.machine.confirmed_conditions import ConditionRecord
 
 CONDITIONS = "conditions"
 

@@ -10,8 +10,8 @@ from datetime import datetime
 from functions.clients.table.dynamodb import Table
 from functions.clients.table.items import flag, has_expired
 from functions.clients.table.records import from_json, to_json
-from functions.domain.places import REMEMBERED_FOR, DrainRecord
-from functions.domain.resources import InstanceId
+from functions.domain.machine.unplaced_pods import REMEMBERED_FOR, DrainRecord
+from functions.domain.objects.resources import InstanceId
 
 
 class DrainStore:

@@ -10,8 +10,8 @@ from datetime import datetime
 from functions.clients.table.dynamodb import Table
 from functions.clients.table.items import epoch_seconds, has_expired
 from functions.clients.table.records import from_json, to_json
-from functions.domain.machine_evidence import KEPT, MachineEvidence
-from functions.domain.resources import InstanceId
+from functions.domain.machine.machine_evidence import KEPT, MachineEvidence
+from functions.domain.objects.resources import InstanceId
 
 _LATEST = 10
 

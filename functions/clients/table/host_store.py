@@ -18,11 +18,11 @@ from datetime import UTC, datetime, timedelta
 from functions.clients.table.dynamodb import Table
 from functions.clients.table.items import flag, has_expired
 from functions.clients.table.records import from_json, to_json
-from functions.domain.circuit_breaker import InstanceHealth
-from functions.domain.leases import LeaseReading
-from functions.domain.pod_marks import UNDONE_KEPT, SilentHosts, Undone
-from functions.domain.resources import InstanceId
-from functions.domain.silent_hosts import Host
+from functions.domain.machine.pod_marks import UNDONE_KEPT, SilentHosts, Undone
+from functions.domain.machine.silent_hosts import Host
+from functions.domain.objects.leases import LeaseReading
+from functions.domain.objects.resources import InstanceId
+from functions.domain.policy.circuit_breaker import InstanceHealth
 
 
 class HostStore:

@@ -13,26 +13,32 @@ from __future__ import annotations
 from datetime import UTC, datetime, timedelta
 
 from functions.clients.table.dynamodb import Item
-from functions.domain.alerts import (
+from functions.domain.alerts.messages import (
     AlertAttributes,
     AlertKind,
     AlertMessage,
     PendingAlert,
     Recurrence,
 )
-from functions.domain.circuit_breaker import CircuitBreaker
-from functions.domain.etcd import Snapshot, StoredSnapshot, Versions
-from functions.domain.facts import Case, FailedLaunch, InstanceRecord, Pause, Phase
-from functions.domain.join_records import Admission, Approval, Invitation, JoinRecord, JoinState
-from functions.domain.observation import Observation
-from functions.domain.repair_policy import (
+from functions.domain.etcd.members import Snapshot, StoredSnapshot, Versions
+from functions.domain.machine.facts import Case, FailedLaunch, InstanceRecord, Pause, Phase
+from functions.domain.machine.observation import Observation
+from functions.domain.objects.join_records import (
+    Admission,
+    Approval,
+    Invitation,
+    JoinRecord,
+    JoinState,
+)
+from functions.domain.objects.resources import InstanceId, Role
+from functions.domain.policy.circuit_breaker import CircuitBreaker
+from functions.domain.policy.repair_policy import (
     Flapping,
     PendingReboot,
     RepairAction,
     RepairAttempt,
     RepairRecord,
 )
-from functions.domain.resources import InstanceId, Role
 from functions.stored_names import step_name, verdict_name
 
 # No launch hook holds a machine for longer, even during an outage.

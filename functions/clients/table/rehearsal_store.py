@@ -10,7 +10,7 @@ from datetime import datetime
 
 from functions.clients.table.dynamodb import Table
 from functions.clients.table.records import from_json, to_json
-from functions.domain.rehearsal import Rehearsals
+from functions.domain.etcd.rehearsal import Rehearsals
 from functions.errors import ConflictError
 
 

@@ -17,8 +17,8 @@ from datetime import UTC, datetime, timedelta
 from functions.clients.table.dynamodb import Item, Table
 from functions.clients.table.items import epoch_seconds
 from functions.clients.table.records import from_json, to_json
-from functions.domain.renewal import Evicted, Renewal, RenewalRequest
-from functions.domain.resources import InstanceId
+from functions.domain.objects.resources import InstanceId
+from functions.domain.policy.renewal import Evicted, Renewal, RenewalRequest
 
 # No lifecycle hook holds a machine for longer.
 _KEPT = timedelta(days=2)

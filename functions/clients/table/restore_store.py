@@ -10,8 +10,8 @@ from __future__ import annotations
 
 from functions.clients.table.dynamodb import Table
 from functions.clients.table.records import from_json, to_json
-from functions.domain.membership import Membership
-from functions.domain.restore import Restore, RestoreRequest
+from functions.domain.etcd.membership import Membership
+from functions.domain.etcd.restore import Restore, RestoreRequest
 from functions.errors import ConfigurationError, ConflictError
 
 _LATEST = "latest"

@@ -25,12 +25,12 @@ from functions.clients.table.items import (
     stored_snapshot_of,
     without_none,
 )
-from functions.domain.etcd import RunningSnapshot, Snapshot, StoredSnapshot
-from functions.domain.facts import Absent
-from functions.domain.known_lines import without_secrets
-from functions.domain.lasting_snapshots import REGULAR_USED_FOR
-from functions.domain.printable import printable
-from functions.domain.resources import InstanceId
+from functions.domain.etcd.lasting_snapshots import REGULAR_USED_FOR
+from functions.domain.etcd.members import RunningSnapshot, Snapshot, StoredSnapshot
+from functions.domain.machine.facts import Absent
+from functions.domain.machine.known_lines import without_secrets
+from functions.domain.objects.printable import printable
+from functions.domain.objects.resources import InstanceId
 from functions.errors import ConfigurationError
 
 _CONTROL_PLANE = "control-plane"

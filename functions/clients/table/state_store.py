@@ -86,10 +86,10 @@ from functions.clients.table.snapshot_store import SnapshotStore
 from functions.clients.table.upkeep_store import UpkeepStore
 from functions.clients.table.volume_store import VolumeStore
 from functions.clients.table.zone_store import ZONES, ZoneStore, zone_record_of
-from functions.domain.alerts import AlertMessage, PendingAlert, Recurrence
-from functions.domain.circuit_breaker import CircuitBreaker
-from functions.domain.confirmed_conditions import ConditionRecord
-from functions.domain.facts import (
+from functions.domain.alerts.messages import AlertMessage, PendingAlert, Recurrence
+from functions.domain.disruption.zones import ZoneRecord
+from functions.domain.machine.confirmed_conditions import ConditionRecord
+from functions.domain.machine.facts import (
     Absent,
     Case,
     FailedLaunch,
@@ -99,13 +99,13 @@ from functions.domain.facts import (
     StoredState,
     used_slots,
 )
-from functions.domain.join_records import Admission, Approval, Invitation, JoinRecord
-from functions.domain.known_groups import KnownGroup, KnownGroups
-from functions.domain.observation import Observation
-from functions.domain.pause_settings import UPGRADE_PAUSE_REASON
-from functions.domain.repair_policy import RepairRecord
-from functions.domain.resources import InstanceId, Role
-from functions.domain.zones import ZoneRecord
+from functions.domain.machine.observation import Observation
+from functions.domain.machine.pause_settings import UPGRADE_PAUSE_REASON
+from functions.domain.objects.join_records import Admission, Approval, Invitation, JoinRecord
+from functions.domain.objects.resources import InstanceId, Role
+from functions.domain.policy.circuit_breaker import CircuitBreaker
+from functions.domain.policy.known_groups import KnownGroup, KnownGroups
+from functions.domain.policy.repair_policy import RepairRecord
 from functions.errors import ConflictError, RefusedError
 from functions.stored_names import history_entry
 

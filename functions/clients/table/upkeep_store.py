@@ -9,7 +9,7 @@ from typing import Any
 
 from functions.clients.command_answers import read_report
 from functions.clients.table.dynamodb import Table
-from functions.domain.upkeep import Report, Upkeep
+from functions.domain.etcd.upkeep import Report, Upkeep
 
 
 class UpkeepStore:

@@ -7,7 +7,7 @@ from __future__ import annotations
 
 from functions.clients.table.dynamodb import Table
 from functions.clients.table.records import from_json, to_json
-from functions.domain.saved_volumes import SavedVolumes
+from functions.domain.disruption.saved_volumes import SavedVolumes
 
 _PARTITION = "saved-volumes"
 

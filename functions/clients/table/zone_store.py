@@ -10,7 +10,7 @@ from datetime import UTC, datetime
 
 from functions.clients.table.dynamodb import Item, Table
 from functions.clients.table.records import from_json, to_json
-from functions.domain.zones import ZoneRecord
+from functions.domain.disruption.zones import ZoneRecord
 from functions.errors import ConflictError
 
 ZONES = "zones"

@@ -21,19 +21,17 @@ from functions.control_planes.plans.etcd_changes import (
     snapshot_candidates,
     unfinished_snapshot,
 )
-from functions.domain import quorum
-from functions.domain.assess import Verdict, VerdictKind
-from functions.domain.control_plane import ControlPlaneState
-from functions.domain.ending import Voters
-from functions.domain.etcd import EtcdMember
-from functions.domain.facts import Absent, Facts, ManagedGroups, Phase, Unknown
-from functions.domain.health import kubelet_silent_for, problem_conditions
-from functions.domain.join_records import Admission
-from functions.domain.notice import Cause
-from functions.domain.policy import Policy
-from functions.domain.printable import names
-from functions.domain.repair_policy import Symptom
-from functions.domain.resources import (
+from functions.domain.etcd import quorum
+from functions.domain.etcd.control_plane import ControlPlaneState
+from functions.domain.etcd.ending import Voters
+from functions.domain.etcd.members import EtcdMember
+from functions.domain.machine.assess import Verdict, VerdictKind
+from functions.domain.machine.facts import Absent, Facts, ManagedGroups, Phase, Unknown
+from functions.domain.machine.health import kubelet_silent_for, problem_conditions
+from functions.domain.objects.join_records import Admission
+from functions.domain.objects.notice import Cause
+from functions.domain.objects.printable import names
+from functions.domain.objects.resources import (
     STATIC_POD_UNHEALTHY,
     Instance,
     InstanceId,
@@ -41,6 +39,8 @@ from functions.domain.resources import (
     Role,
     Transition,
 )
+from functions.domain.policy.policy import Policy
+from functions.domain.policy.repair_policy import Symptom
 from functions.reconcile.plan import (
     LATER,
     SOON,

@@ -6,13 +6,13 @@ from collections.abc import Sequence
 from dataclasses import replace
 from datetime import datetime, timedelta
 
-from functions.domain import quorum
-from functions.domain.control_plane import ControlPlaneState
-from functions.domain.etcd import Etcd, EtcdMember, RunningSnapshot
-from functions.domain.facts import Unknown
-from functions.domain.lasting_snapshots import LASTING_PREFIX, has_good_data, lasting_due
-from functions.domain.resources import InstanceId
-from functions.domain.snapshots import SNAPSHOT_ENDS_WITHIN, snapshot_due
+from functions.domain.etcd import quorum
+from functions.domain.etcd.control_plane import ControlPlaneState
+from functions.domain.etcd.lasting_snapshots import LASTING_PREFIX, has_good_data, lasting_due
+from functions.domain.etcd.members import Etcd, EtcdMember, RunningSnapshot
+from functions.domain.etcd.snapshots import SNAPSHOT_ENDS_WITHIN, snapshot_due
+from functions.domain.machine.facts import Unknown
+from functions.domain.objects.resources import InstanceId
 from functions.reconcile.plan import (
     BlockedByEtcd,
     MoveEtcdLeader,

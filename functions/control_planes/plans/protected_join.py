@@ -15,14 +15,14 @@ from functions.control_planes.plans.control_plane import (
     wait_to_join,
 )
 from functions.control_planes.plans.etcd_changes import cut_after_block, remove_member
-from functions.domain import quorum
-from functions.domain.assess import Verdict, VerdictKind
-from functions.domain.control_plane import ControlPlaneState
-from functions.domain.etcd import Etcd, EtcdMember
-from functions.domain.facts import Facts, Unknown
-from functions.domain.join_records import Admission
-from functions.domain.policy import Policy
-from functions.domain.resources import Group, Node, Role, Transition
+from functions.domain.etcd import quorum
+from functions.domain.etcd.control_plane import ControlPlaneState
+from functions.domain.etcd.members import Etcd, EtcdMember
+from functions.domain.machine.assess import Verdict, VerdictKind
+from functions.domain.machine.facts import Facts, Unknown
+from functions.domain.objects.join_records import Admission
+from functions.domain.objects.resources import Group, Node, Role, Transition
+from functions.domain.policy.policy import Policy
 from functions.reconcile.plan import (
     LATER,
     SOON,

@@ -10,10 +10,10 @@ from functools import partial
 from functions.control_planes.rehearsal import rules, texts
 from functions.control_planes.restore.observe_readiness import has_restores, read_readiness
 from functions.control_planes.restore.obstacles import obstacles
-from functions.domain.control_plane import ControlPlaneState
-from functions.domain.facts import Unknown, read_or_unknown
-from functions.domain.rehearsal import Rehearsal, RehearsalReport, Rehearsals, Result
-from functions.domain.resources import Role
+from functions.domain.etcd.control_plane import ControlPlaneState
+from functions.domain.etcd.rehearsal import Rehearsal, RehearsalReport, Rehearsals, Result
+from functions.domain.machine.facts import Unknown, read_or_unknown
+from functions.domain.objects.resources import Role
 from functions.errors import PermanentError, RetryableError
 from functions.reconcile.cluster_snapshot import ClusterSnapshot, restrictions_of
 from functions.reconcile.execute import PassResult

@@ -9,14 +9,19 @@ from datetime import datetime, timedelta
 from functions.control_planes.restore.obstacles import Readiness, of_backups
 from functions.control_planes.restore.restore_decision import snapshot_blocker
 from functions.control_planes.upkeep.rules import downtime_blocker
-from functions.domain.control_plane import ControlPlaneState
-from functions.domain.facts import Unknown
-from functions.domain.outdated import Launches
-from functions.domain.rehearsal import Rehearsal, RehearsalReport, Rehearsals, Result
-from functions.domain.resources import Instance, InstanceId, Role
-from functions.domain.restrictions import Restrictions
-from functions.domain.snapshots import PassedOver, blames_disk, blames_snapshot, with_passed_over
-from functions.domain.upkeep import Upkeep
+from functions.domain.disruption.outdated import Launches
+from functions.domain.etcd.control_plane import ControlPlaneState
+from functions.domain.etcd.rehearsal import Rehearsal, RehearsalReport, Rehearsals, Result
+from functions.domain.etcd.snapshots import (
+    PassedOver,
+    blames_disk,
+    blames_snapshot,
+    with_passed_over,
+)
+from functions.domain.etcd.upkeep import Upkeep
+from functions.domain.machine.facts import Unknown
+from functions.domain.machine.restrictions import Restrictions
+from functions.domain.objects.resources import Instance, InstanceId, Role
 from functions.settings import Settings
 
 EVERY = timedelta(hours=24)

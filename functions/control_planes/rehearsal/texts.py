@@ -6,10 +6,10 @@ None has a `Recurrence`, because `regrow status` has a line for them, and keeps 
 from __future__ import annotations
 
 from functions.control_planes.restore.obstacles import RestoreObstacle
-from functions.domain.alert_texts import DAY, sentence
-from functions.domain.alerts import AlertAttributes, AlertKind, AlertMessage
-from functions.domain.rehearsal import Rehearsal, Rehearsals, Result
-from functions.domain.snapshots import blames_snapshot
+from functions.domain.alerts.alert_texts import DAY, sentence
+from functions.domain.alerts.messages import AlertAttributes, AlertKind, AlertMessage
+from functions.domain.etcd.rehearsal import Rehearsal, Rehearsals, Result
+from functions.domain.etcd.snapshots import blames_snapshot
 
 OVERDUE, OF_SNAPSHOT, FAILED = "rehearsal-overdue", "rehearsal-failed#snapshot", "rehearsal-failed"
 _AGAIN = "To rehearse now: regrow restore --rehearse"

@@ -10,10 +10,10 @@ from functools import partial
 from functions.control_planes.restore.obstacles import Readiness
 from functions.control_planes.restore.restore_decision import snapshot_blocker
 from functions.control_planes.stored_snapshots import offered_snapshots
-from functions.domain.etcd import StoredSnapshot
-from functions.domain.facts import read_or_unknown
-from functions.domain.outdated import Launches
-from functions.domain.resources import Group, Role
+from functions.domain.disruption.outdated import Launches
+from functions.domain.etcd.members import StoredSnapshot
+from functions.domain.machine.facts import read_or_unknown
+from functions.domain.objects.resources import Group, Role
 from functions.reconcile.ports import Ports
 from functions.settings import Settings
 

@@ -19,13 +19,15 @@ from functions.control_planes.restore.restore_members import (
     listed_by_survivors,
 )
 from functions.control_planes.stored_snapshots import offered_snapshots
-from functions.domain import quorum
-from functions.domain.assess import MIN_RECORD_AGE
-from functions.domain.ending import Hold
-from functions.domain.etcd import Etcd
-from functions.domain.facts import Pause, Unknown, is_right_region, read_or_unknown
-from functions.domain.membership import Member, Membership
-from functions.domain.resources import (
+from functions.domain.etcd import quorum
+from functions.domain.etcd.ending import Hold
+from functions.domain.etcd.members import Etcd
+from functions.domain.etcd.membership import Member, Membership
+from functions.domain.etcd.restore import ControlPlane, Evidence, Restore
+from functions.domain.etcd.snapshots import Offer, PassedOver
+from functions.domain.machine.assess import MIN_RECORD_AGE
+from functions.domain.machine.facts import Pause, Unknown, is_right_region, read_or_unknown
+from functions.domain.objects.resources import (
     STANDALONE,
     Group,
     GroupInstance,
@@ -33,8 +35,6 @@ from functions.domain.resources import (
     InstanceState,
     Role,
 )
-from functions.domain.restore import ControlPlane, Evidence, Restore
-from functions.domain.snapshots import Offer, PassedOver
 from functions.errors import RetryableError
 from functions.reconcile.observe import read_restrictions
 from functions.reconcile.ports import Ports

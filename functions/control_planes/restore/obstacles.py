@@ -10,15 +10,15 @@ from collections.abc import Iterator, Mapping
 from dataclasses import dataclass, field
 
 from functions.control_planes.restore.restore_decision import can_open, silence, snapshot_blocker
-from functions.domain.etcd import StoredSnapshot, Versions
-from functions.domain.facts import Absent, Unknown
-from functions.domain.outdated import Launches, Outdated, means_no_template, why_outdated
-from functions.domain.printable import command_line, printable
-from functions.domain.rehearsal import Rehearsals
-from functions.domain.resources import LAUNCH_PROCESS, VERSION_TAG, Group
-from functions.domain.restore import Evidence, MachineState, RemedyKind
-from functions.domain.restrictions import NEEDED_TO_REPLACE, resume_command
-from functions.domain.snapshots import PassedOver, blames_snapshot
+from functions.domain.disruption.outdated import Launches, Outdated, means_no_template, why_outdated
+from functions.domain.etcd.members import StoredSnapshot, Versions
+from functions.domain.etcd.rehearsal import Rehearsals
+from functions.domain.etcd.restore import Evidence, MachineState, RemedyKind
+from functions.domain.etcd.snapshots import PassedOver, blames_snapshot
+from functions.domain.machine.facts import Absent, Unknown
+from functions.domain.machine.restrictions import NEEDED_TO_REPLACE, resume_command
+from functions.domain.objects.printable import command_line, printable
+from functions.domain.objects.resources import LAUNCH_PROCESS, VERSION_TAG, Group
 from functions.settings import Settings
 
 _SNAPSHOT, _SURVIVOR = (RemedyKind.SNAPSHOT,), (RemedyKind.SURVIVOR,)

@@ -16,15 +16,10 @@ from dataclasses import replace
 from datetime import datetime, timedelta
 
 from functions.control_planes.restore.restore_members import count_voters
-from functions.domain.durations import duration_text
-from functions.domain.etcd import StoredSnapshot
-from functions.domain.facts import Unknown
-from functions.domain.membership import NEVER
-from functions.domain.policy import Policy, RestoreMode
-from functions.domain.printable import names
-from functions.domain.quorum import quorum_size
-from functions.domain.resources import InstanceId, InstanceState
-from functions.domain.restore import (
+from functions.domain.etcd.members import StoredSnapshot
+from functions.domain.etcd.membership import NEVER
+from functions.domain.etcd.quorum import quorum_size
+from functions.domain.etcd.restore import (
     ControlPlane,
     Evidence,
     MachineState,
@@ -34,6 +29,11 @@ from functions.domain.restore import (
     RemedyKind,
     Stage,
 )
+from functions.domain.machine.facts import Unknown
+from functions.domain.objects.durations import duration_text
+from functions.domain.objects.printable import names
+from functions.domain.objects.resources import InstanceId, InstanceState
+from functions.domain.policy.policy import Policy, RestoreMode
 
 AUTOMATIC_EVERY = timedelta(hours=24)
 # The bound leaves this room, so that a survivor that lags by a moment can stand in for the best.

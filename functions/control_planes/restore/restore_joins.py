@@ -9,10 +9,10 @@ from collections.abc import Sequence
 from datetime import datetime
 from functools import partial
 
-from functions.domain.ended_joins import revoked_before_expiry, upload_receiver
-from functions.domain.facts import Unknown, read_or_unknown
-from functions.domain.join_records import Admission, JoinRecord
-from functions.domain.restore import Source
+from functions.domain.etcd.ended_joins import revoked_before_expiry, upload_receiver
+from functions.domain.etcd.restore import Source
+from functions.domain.machine.facts import Unknown, read_or_unknown
+from functions.domain.objects.join_records import Admission, JoinRecord
 from functions.errors import RetryableError
 from functions.reconcile.ports import Ports
 

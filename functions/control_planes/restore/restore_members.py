@@ -5,10 +5,10 @@ from __future__ import annotations
 from collections.abc import Sequence
 from dataclasses import replace
 
-from functions.domain.membership import NEVER, Member, Membership
-from functions.domain.quorum import quorum_size
-from functions.domain.resources import Instance, InstanceState
-from functions.domain.restore import ControlPlane, Evidence, MemberData, Restore
+from functions.domain.etcd.membership import NEVER, Member, Membership
+from functions.domain.etcd.quorum import quorum_size
+from functions.domain.etcd.restore import ControlPlane, Evidence, MemberData, Restore
+from functions.domain.objects.resources import Instance, InstanceState
 
 
 def identified(

@@ -13,11 +13,7 @@ from functions.control_planes.restore.restore_decision import (
     automatic_remedy,
     choose_remedy,
 )
-from functions.domain.durations import duration_text
-from functions.domain.policy import Policy
-from functions.domain.printable import names
-from functions.domain.resources import InstanceId
-from functions.domain.restore import (
+from functions.domain.etcd.restore import (
     AUTOMATIC_WAIT,
     REQUEST_VALID_FOR,
     REVISION_BUMP,
@@ -32,6 +28,10 @@ from functions.domain.restore import (
     RestoreStep,
     Stage,
 )
+from functions.domain.objects.durations import duration_text
+from functions.domain.objects.printable import names
+from functions.domain.objects.resources import InstanceId
+from functions.domain.policy.policy import Policy
 
 _FRESH_FOR = timedelta(minutes=5)
 _HOST_FAILED_FOR = timedelta(minutes=5)

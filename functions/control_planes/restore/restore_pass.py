@@ -13,12 +13,9 @@ from functions.control_planes.observe_etcd import ControlPlaneProbe
 from functions.control_planes.restore.observe_restore import LOST_SINCE, evidence_of
 from functions.control_planes.restore.restore_opening import next_record
 from functions.control_planes.restore.restore_steps import Restorer
-from functions.domain import quorum
-from functions.domain.etcd import Etcd
-from functions.domain.facts import Unknown, read_or_unknown
-from functions.domain.policy import Policy, RestoreMode
-from functions.domain.resources import LAUNCH_PROCESS, Group, InstanceState, Transition
-from functions.domain.restore import (
+from functions.domain.etcd import quorum
+from functions.domain.etcd.members import Etcd
+from functions.domain.etcd.restore import (
     AUTOMATIC_WAIT,
     REPLACED_WITHIN,
     Evidence,
@@ -27,7 +24,10 @@ from functions.domain.restore import (
     Restore,
     Stage,
 )
-from functions.domain.restrictions import NEEDED_TO_NOTICE
+from functions.domain.machine.facts import Unknown, read_or_unknown
+from functions.domain.machine.restrictions import NEEDED_TO_NOTICE
+from functions.domain.objects.resources import LAUNCH_PROCESS, Group, InstanceState, Transition
+from functions.domain.policy.policy import Policy, RestoreMode
 from functions.reconcile.cluster_snapshot import suspension_key
 from functions.reconcile.execute import PassResult
 from functions.reconcile.observe import read_restrictions

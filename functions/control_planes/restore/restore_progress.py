@@ -26,11 +26,7 @@ from functions.control_planes.restore.restore_decision import (
     keep_or_undo,
     silence,
 )
-from functions.domain.durations import duration_text
-from functions.domain.facts import Pause, Unknown
-from functions.domain.printable import names
-from functions.domain.resources import InstanceId
-from functions.domain.restore import (
+from functions.domain.etcd.restore import (
     Action,
     ControlPlane,
     Database,
@@ -42,13 +38,17 @@ from functions.domain.restore import (
     Source,
     Stage,
 )
-from functions.domain.snapshots import (
+from functions.domain.etcd.snapshots import (
     TOO_LARGE,
     PassedOver,
     blames_disk,
     blames_snapshot,
     with_passed_over,
 )
+from functions.domain.machine.facts import Pause, Unknown
+from functions.domain.objects.durations import duration_text
+from functions.domain.objects.printable import names
+from functions.domain.objects.resources import InstanceId
 
 _MAX_FAILURES = 2
 _FROZEN_WITHIN = timedelta(minutes=5)

@@ -29,17 +29,17 @@ from functions.control_planes.restore.restore_progress import (
 )
 from functions.control_planes.restore.restore_workers import repair_workers
 from functions.control_planes.stored_snapshots import newest_snapshots
-from functions.domain import restore_texts
-from functions.domain.circuit_breaker import leases_unreadable
-from functions.domain.ending import Voters
-from functions.domain.etcd import Etcd, RunningSnapshot
-from functions.domain.facts import Unknown, read_or_unknown
-from functions.domain.membership import confirmed
-from functions.domain.printable import names
-from functions.domain.resources import Group, InstanceState
-from functions.domain.restore import Action, ControlPlane, Restore, Source, Stage
-from functions.domain.restrictions import suspended
-from functions.domain.snapshots import SNAPSHOT_ENDS_WITHIN
+from functions.domain.alerts import restore_texts
+from functions.domain.etcd.ending import Voters
+from functions.domain.etcd.members import Etcd, RunningSnapshot
+from functions.domain.etcd.membership import confirmed
+from functions.domain.etcd.restore import Action, ControlPlane, Restore, Source, Stage
+from functions.domain.etcd.snapshots import SNAPSHOT_ENDS_WITHIN
+from functions.domain.machine.facts import Unknown, read_or_unknown
+from functions.domain.machine.restrictions import suspended
+from functions.domain.objects.printable import names
+from functions.domain.objects.resources import Group, InstanceState
+from functions.domain.policy.circuit_breaker import leases_unreadable
 from functions.errors import ConflictError, PermanentError
 from functions.reconcile.notify import notify, notify_or_raise
 from functions.reconcile.plan import TakeSnapshot

@@ -11,11 +11,17 @@ from datetime import datetime
 from functools import partial
 from typing import Any
 
-from functions.domain.facts import Unknown, read_or_unknown
-from functions.domain.printable import names
-from functions.domain.resources import REGISTER_PROCESS, RUNNING_STATES, Group, InstanceId, Role
-from functions.domain.restore import Source
-from functions.domain.restrictions import Restrictions
+from functions.domain.etcd.restore import Source
+from functions.domain.machine.facts import Unknown, read_or_unknown
+from functions.domain.machine.restrictions import Restrictions
+from functions.domain.objects.printable import names
+from functions.domain.objects.resources import (
+    REGISTER_PROCESS,
+    RUNNING_STATES,
+    Group,
+    InstanceId,
+    Role,
+)
 from functions.reconcile.plan import LeaveLoadBalancers
 from functions.reconcile.ports import Ports
 from functions.settings import Settings

@@ -10,12 +10,12 @@ from dataclasses import dataclass
 from datetime import datetime, timedelta
 
 from functions.control_planes.upkeep.rules import needs_space
-from functions.domain.alert_texts import DAY, HOUR, sentence
-from functions.domain.alerts import CRITICAL, AlertAttributes, AlertMessage, Finding
-from functions.domain.policy import Policy
-from functions.domain.printable import printable
-from functions.domain.resources import InstanceId, InstanceState
-from functions.domain.upkeep import WARNED_AHEAD, Certificate, Report, Task, Upkeep
+from functions.domain.alerts.alert_texts import DAY, HOUR, sentence
+from functions.domain.alerts.messages import CRITICAL, AlertAttributes, AlertMessage, Finding
+from functions.domain.etcd.upkeep import WARNED_AHEAD, Certificate, Report, Task, Upkeep
+from functions.domain.objects.printable import printable
+from functions.domain.objects.resources import InstanceId, InstanceState
+from functions.domain.policy.policy import Policy
 from functions.reconcile.cluster_snapshot import ClusterSnapshot
 
 _URGENT = timedelta(days=14)

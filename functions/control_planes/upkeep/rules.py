@@ -10,13 +10,13 @@ from collections.abc import Mapping
 from dataclasses import dataclass, replace
 from datetime import datetime, timedelta
 
-from functions.domain import quorum
-from functions.domain.control_plane import ControlPlaneState
-from functions.domain.etcd import Etcd
-from functions.domain.facts import Unknown
-from functions.domain.resources import InstanceId, Role
-from functions.domain.restrictions import Restrictions
-from functions.domain.upkeep import DatabaseSize, Report, Task
+from functions.domain.etcd import quorum
+from functions.domain.etcd.control_plane import ControlPlaneState
+from functions.domain.etcd.members import Etcd
+from functions.domain.etcd.upkeep import DatabaseSize, Report, Task
+from functions.domain.machine.facts import Unknown
+from functions.domain.machine.restrictions import Restrictions
+from functions.domain.objects.resources import InstanceId, Role
 
 # These are shares of the quota. The alarm about etcd's size comes at 80 %.
 NEAR_QUOTA = 0.7

@@ -8,10 +8,10 @@ from datetime import datetime, timedelta
 from functools import partial
 
 from functions.control_planes.upkeep.rules import Start, Wait, is_full, next_task
-from functions.domain.control_plane import ControlPlaneState
-from functions.domain.facts import Unknown, read_or_unknown
-from functions.domain.resources import InstanceId, InstanceState
-from functions.domain.upkeep import Report, Task, Upkeep
+from functions.domain.etcd.control_plane import ControlPlaneState
+from functions.domain.etcd.upkeep import Report, Task, Upkeep
+from functions.domain.machine.facts import Unknown, read_or_unknown
+from functions.domain.objects.resources import InstanceId, InstanceState
 from functions.errors import ConfigurationError, RetryableError
 from functions.reconcile.cluster_snapshot import ClusterSnapshot, restrictions_of
 from functions.reconcile.execute import PassResult

@@ -8,8 +8,8 @@ from __future__ import annotations
 
 from datetime import timedelta
 
-from functions.domain.facts import Facts
-from functions.domain.notice import Cause
+from functions.domain.machine.facts import Facts
+from functions.domain.objects.notice import Cause
 from functions.reconcile.plan import IMMEDIATELY, Evict, LaunchSuccessor, Plan, Requeue
 
 # So many machines in a batch, or in EC2's list of interruptions, count as a burst.

@@ -14,11 +14,11 @@ from __future__ import annotations
 from dataclasses import replace
 from datetime import timedelta
 
-from functions.domain.assess import Verdict, missing_capacity, missing_readiness
-from functions.domain.facts import Case, Facts, Phase, StoredState, Unknown
-from functions.domain.policy import Policy
-from functions.domain.resources import Node, Pod, Transition
-from functions.domain.restrictions import NEEDED_TO_NOTICE, Restrictions
+from functions.domain.machine.assess import Verdict, missing_capacity, missing_readiness
+from functions.domain.machine.facts import Case, Facts, Phase, StoredState, Unknown
+from functions.domain.machine.restrictions import NEEDED_TO_NOTICE, Restrictions
+from functions.domain.objects.resources import Node, Pod, Transition
+from functions.domain.policy.policy import Policy
 from functions.reconcile.plan import (
     LATER,
     SOON,

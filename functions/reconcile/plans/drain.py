@@ -8,17 +8,17 @@ from __future__ import annotations
 from dataclasses import dataclass, replace
 from datetime import datetime, timedelta
 
-from functions.domain.alert_texts import sentence
-from functions.domain.assess import Verdict, VerdictKind, claimed_roles
-from functions.domain.drain_policy import DrainPolicy, DrainRemedy, OnDeadline
-from functions.domain.durations import duration_text
-from functions.domain.facts import Facts, Unknown
-from functions.domain.health import find_problem, kubelet_silent_for
-from functions.domain.notice import Cause
-from functions.domain.places import Fate, described
-from functions.domain.policy import Policy
-from functions.domain.repair_policy import Symptom, repair_policy_of
-from functions.domain.resources import Instance, Node, Pod, Role, Transition
+from functions.domain.alerts.alert_texts import sentence
+from functions.domain.machine.assess import Verdict, VerdictKind, claimed_roles
+from functions.domain.machine.facts import Facts, Unknown
+from functions.domain.machine.health import find_problem, kubelet_silent_for
+from functions.domain.machine.unplaced_pods import Fate, described
+from functions.domain.objects.durations import duration_text
+from functions.domain.objects.notice import Cause
+from functions.domain.objects.resources import Instance, Node, Pod, Role, Transition
+from functions.domain.policy.drain_policy import DrainPolicy, DrainRemedy, OnDeadline
+from functions.domain.policy.policy import Policy
+from functions.domain.policy.repair_policy import Symptom, repair_policy_of
 from functions.reconcile.plan import (
     LATER,
     SOON,
@@ -33,7 +33,7 @@ from functions.reconcile.plan import (
     WaitForTargets,
     WaitForVolumes,
 )
-from functions.reconcile.plans.pod_eviction import EvictionPlan, plan_eviction
+from functions.reconcile.plans.eviction_order import EvictionPlan, plan_eviction
 from functions.reconcile.plans.stopping import plan_stop
 
 # The drain ends this long before AWS interrupts the machine, so that the last alert is still sent.
@@ -129,7 +129,7 @@ class RunningDrain:
         return LATER if ends_at or self.facts.is_stopping else SLOW_REQUEUE
 
     def plan_eviction(self, *, overdue: bool = False, in_order: bool = False) -> EvictionPlan:
-        """Decide about each pod of this drain now. `pod_eviction.py` explains the parameters."""
+        """Decide about each pod of this drain now. `eviction_order.py` explains the parameters."""
         other_nodes = self.facts.remaining_nodes
         in_time_from = self.schedule.deletes_in_time_from
         return plan_eviction(

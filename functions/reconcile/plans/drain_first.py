@@ -11,11 +11,11 @@ from collections.abc import Iterable
 from dataclasses import replace
 from datetime import datetime, timedelta
 
-from functions.domain.assess import Verdict
-from functions.domain.drain_policy import DrainPolicy
-from functions.domain.facts import Facts, Unknown
-from functions.domain.places import Fate, Places, described
-from functions.domain.resources import Node, Pod
+from functions.domain.machine.assess import Verdict
+from functions.domain.machine.facts import Facts, Unknown
+from functions.domain.machine.unplaced_pods import Fate, Places, described
+from functions.domain.objects.resources import Node, Pod
+from functions.domain.policy.drain_policy import DrainPolicy
 from functions.reconcile.plan import LATER, SOON, Requeue, Step
 from functions.reconcile.plans.drain import (
     FAST_REQUEUE_PERIOD,
@@ -27,7 +27,7 @@ from functions.reconcile.plans.drain import (
     waiting_for,
     with_stuck_pod_timeout,
 )
-from functions.reconcile.plans.pod_eviction import EvictionPlan, plan_eviction
+from functions.reconcile.plans.eviction_order import EvictionPlan, plan_eviction
 from functions.reconcile.plans.stopping import plan_stop
 
 # The launch hook of the successor must outlast this drain.

@@ -13,12 +13,12 @@ from __future__ import annotations
 from dataclasses import replace
 from datetime import datetime, timedelta
 
-from functions.domain.assess import Verdict
-from functions.domain.facts import Absent, Facts, Unknown
-from functions.domain.places import Fate
-from functions.domain.policy import Policy
-from functions.domain.renewal import Renewal, Stage
-from functions.domain.resources import Instance, Node, Transition
+from functions.domain.machine.assess import Verdict
+from functions.domain.machine.facts import Absent, Facts, Unknown
+from functions.domain.machine.unplaced_pods import Fate
+from functions.domain.objects.resources import Instance, Node, Transition
+from functions.domain.policy.policy import Policy
+from functions.domain.policy.renewal import Renewal, Stage
 from functions.reconcile.plan import (
     IMMEDIATELY,
     LATER,

@@ -13,14 +13,15 @@ from dataclasses import replace
 from datetime import datetime, timedelta
 from hashlib import sha256
 
-from functions.domain.assess import Verdict, claimed_roles
-from functions.domain.durations import duration_text
-from functions.domain.facts import Facts
-from functions.domain.health import LEASE_TIMEOUT, last_lease_renewal
-from functions.domain.planned_reboots import is_planned
-from functions.domain.policy import Policy
-from functions.domain.printable import command_line, listed
-from functions.domain.repair_policy import (
+from functions.domain.machine.assess import Verdict, claimed_roles
+from functions.domain.machine.facts import Facts
+from functions.domain.machine.health import LEASE_TIMEOUT, last_lease_renewal
+from functions.domain.machine.planned_reboots import is_planned
+from functions.domain.objects.durations import duration_text
+from functions.domain.objects.printable import command_line, listed
+from functions.domain.objects.resources import NEEDS_CONFIRMATION, Node, Role
+from functions.domain.policy.policy import Policy
+from functions.domain.policy.repair_policy import (
     REPAIR_AT_FAILURES,
     Flapping,
     HealthProblem,
@@ -30,7 +31,6 @@ from functions.domain.repair_policy import (
     Symptom,
     next_repair,
 )
-from functions.domain.resources import NEEDS_CONFIRMATION, Node, Role
 from functions.reconcile.plan import (
     SOON,
     AlertUnrepairable,

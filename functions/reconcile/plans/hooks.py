@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
-from functions.domain.assess import Verdict
-from functions.domain.facts import Absent, Facts, ManagedGroups
-from functions.domain.resources import LAUNCH_PROCESS, Group, Role, Transition
+from functions.domain.machine.assess import Verdict
+from functions.domain.machine.facts import Absent, Facts, ManagedGroups
+from functions.domain.objects.resources import LAUNCH_PROCESS, Group, Role, Transition
 from functions.reconcile.plan import (
     CompleteHook,
     Heartbeat,

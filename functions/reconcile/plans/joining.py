@@ -4,11 +4,17 @@ from __future__ import annotations
 
 from datetime import datetime, timedelta
 
-from functions.domain.assess import Verdict
-from functions.domain.durations import duration_text
-from functions.domain.facts import Absent, Facts
-from functions.domain.join_records import MAX_UNOBSERVED, Admission, Approval, JoinRecord, JoinState
-from functions.domain.resources import (
+from functions.domain.machine.assess import Verdict
+from functions.domain.machine.facts import Absent, Facts
+from functions.domain.objects.durations import duration_text
+from functions.domain.objects.join_records import (
+    MAX_UNOBSERVED,
+    Admission,
+    Approval,
+    JoinRecord,
+    JoinState,
+)
+from functions.domain.objects.resources import (
     STANDALONE,
     Instance,
     Node,

@@ -22,16 +22,16 @@ from collections.abc import Sequence
 from dataclasses import replace
 from datetime import datetime, timedelta
 
-from functions.domain.assess import Verdict, claimed_roles
-from functions.domain.drain_policy import OnDeadline
-from functions.domain.facts import Facts
-from functions.domain.health import kubelet_silent_for
-from functions.domain.interruptions import cordon_blocker
-from functions.domain.lifecycle_hooks import longest_drain
-from functions.domain.notice import Cause, Notice
-from functions.domain.places import Fate
-from functions.domain.policy import Policy, Rebalance
-from functions.domain.resources import Node, Role, Transition
+from functions.domain.machine.assess import Verdict, claimed_roles
+from functions.domain.machine.facts import Facts
+from functions.domain.machine.health import kubelet_silent_for
+from functions.domain.machine.interruptions import cordon_blocker
+from functions.domain.machine.unplaced_pods import Fate
+from functions.domain.objects.lifecycle_hooks import longest_drain
+from functions.domain.objects.notice import Cause, Notice
+from functions.domain.objects.resources import Node, Role, Transition
+from functions.domain.policy.drain_policy import OnDeadline
+from functions.domain.policy.policy import Policy, Rebalance
 from functions.reconcile.plan import (
     IMMEDIATELY,
     LATER,

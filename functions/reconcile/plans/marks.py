@@ -6,13 +6,13 @@ from dataclasses import replace
 from datetime import datetime, timedelta
 from itertools import takewhile
 
-from functions.domain.assess import Verdict
-from functions.domain.facts import Facts, Unknown
-from functions.domain.pod_marks import PodMarks, Sibling, may_mark
-from functions.domain.policy import Policy
-from functions.domain.resources import Node, Pod
-from functions.domain.restrictions import Restrictions
-from functions.domain.silent_hosts import moves_pods
+from functions.domain.machine.assess import Verdict
+from functions.domain.machine.facts import Facts, Unknown
+from functions.domain.machine.pod_marks import PodMarks, Sibling, may_mark
+from functions.domain.machine.restrictions import Restrictions
+from functions.domain.machine.silent_hosts import moves_pods
+from functions.domain.objects.resources import Node, Pod
+from functions.domain.policy.policy import Policy
 from functions.reconcile.plan import (
     SOON,
     MarkPods,

@@ -10,14 +10,14 @@ from __future__ import annotations
 from dataclasses import replace
 from datetime import timedelta
 
-from functions.domain.assess import Verdict
-from functions.domain.drain_policy import DrainPolicy, OnDeadline
-from functions.domain.durations import duration_text
-from functions.domain.facts import Facts, Unknown
-from functions.domain.places import Fate
-from functions.domain.printable import command_line
-from functions.domain.repair_policy import HealthProblem, PendingReboot, RepairRecord
-from functions.domain.resources import NO_SANDBOX, Node
+from functions.domain.machine.assess import Verdict
+from functions.domain.machine.facts import Facts, Unknown
+from functions.domain.machine.unplaced_pods import Fate
+from functions.domain.objects.durations import duration_text
+from functions.domain.objects.printable import command_line
+from functions.domain.objects.resources import NO_SANDBOX, Node
+from functions.domain.policy.drain_policy import DrainPolicy, OnDeadline
+from functions.domain.policy.repair_policy import HealthProblem, PendingReboot, RepairRecord
 from functions.reconcile.plan import (
     IMMEDIATELY,
     LATER,

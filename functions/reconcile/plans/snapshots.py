@@ -9,12 +9,12 @@ from __future__ import annotations
 from dataclasses import replace
 from datetime import timedelta
 
-from functions.domain.assess import Verdict, claimed_roles
-from functions.domain.facts import Facts, Unknown
-from functions.domain.notice import Cause
-from functions.domain.resources import Instance, Node, Role, Transition
-from functions.domain.saved_volumes import FRESH_FOR
-from functions.domain.volumes import are_disposable
+from functions.domain.disruption.saved_volumes import FRESH_FOR
+from functions.domain.disruption.volumes import are_disposable
+from functions.domain.machine.assess import Verdict, claimed_roles
+from functions.domain.machine.facts import Facts, Unknown
+from functions.domain.objects.notice import Cause
+from functions.domain.objects.resources import Instance, Node, Role, Transition
 from functions.reconcile.plan import CompleteHook, SaveLocalVolumes, Step, WaitForVolumes
 from functions.reconcile.plans.drain import INTERRUPTION_MARGIN
 

@@ -9,12 +9,12 @@ from __future__ import annotations
 from collections.abc import Collection, Iterable
 from datetime import datetime, timedelta
 
-from functions.domain.assess import Verdict, VerdictKind
-from functions.domain.facts import Facts, ManagedGroups
-from functions.domain.notice import Cause
-from functions.domain.places import REMEMBERED_FOR, STOPPED_FOR, DrainRecord
-from functions.domain.resources import NO_SANDBOX, REGISTER_PROCESS, Node, Pod
-from functions.domain.room import spans_nodes
+from functions.domain.disruption.placement import spans_nodes
+from functions.domain.machine.assess import Verdict, VerdictKind
+from functions.domain.machine.facts import Facts, ManagedGroups
+from functions.domain.machine.unplaced_pods import REMEMBERED_FOR, STOPPED_FOR, DrainRecord
+from functions.domain.objects.notice import Cause
+from functions.domain.objects.resources import NO_SANDBOX, REGISTER_PROCESS, Node, Pod
 from functions.reconcile.plan import (
     LATER,
     SOON,

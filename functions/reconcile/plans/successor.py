@@ -8,14 +8,14 @@ from __future__ import annotations
 
 from datetime import timedelta
 
-from functions.domain.assess import Verdict, claimed_roles
-from functions.domain.facts import Facts, StoredState
-from functions.domain.notice import Cause
-from functions.domain.places import Fate
-from functions.domain.policy import Policy
-from functions.domain.repair_policy import RepairRecord, Symptom, repair_policy_of
-from functions.domain.resources import Role
-from functions.domain.restrictions import NEEDED_TO_REPLACE
+from functions.domain.machine.assess import Verdict, claimed_roles
+from functions.domain.machine.facts import Facts, StoredState
+from functions.domain.machine.restrictions import NEEDED_TO_REPLACE
+from functions.domain.machine.unplaced_pods import Fate
+from functions.domain.objects.notice import Cause
+from functions.domain.objects.resources import Role
+from functions.domain.policy.policy import Policy
+from functions.domain.policy.repair_policy import RepairRecord, Symptom, repair_policy_of
 from functions.reconcile.plan import LaunchSuccessor, ReplaceInstance
 
 # Shortly before the instance is stopped, no successor would be in time.

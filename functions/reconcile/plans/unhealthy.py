@@ -9,16 +9,29 @@ from __future__ import annotations
 from dataclasses import replace
 from datetime import timedelta
 
-from functions.domain.alert_texts import KEEP_CONTROL_PLANE
-from functions.domain.assess import Verdict, claimed_roles
-from functions.domain.condition_rules import has_rule_tag
-from functions.domain.facts import Facts, Unknown
-from functions.domain.fast_replace import expects_failed_checks, is_dead_host, without_default_wait
-from functions.domain.health import with_future_renewal
-from functions.domain.planned_reboots import longer_wait
-from functions.domain.policy import Policy
-from functions.domain.printable import command_line
-from functions.domain.repair_policy import (
+from functions.domain.alerts.alert_texts import KEEP_CONTROL_PLANE
+from functions.domain.disruption.standalone import standalone_advice, standalone_repair
+from functions.domain.machine.assess import Verdict, claimed_roles
+from functions.domain.machine.facts import Facts, Unknown
+from functions.domain.machine.fast_replace import (
+    expects_failed_checks,
+    is_dead_host,
+    without_default_wait,
+)
+from functions.domain.machine.health import with_future_renewal
+from functions.domain.machine.planned_reboots import longer_wait
+from functions.domain.objects.printable import command_line
+from functions.domain.objects.resources import (
+    JOINS_TAG,
+    METAL_BOOTS_WITHIN,
+    NEEDS_CONFIRMATION,
+    STANDALONE,
+    Instance,
+    Role,
+)
+from functions.domain.policy.condition_rules import has_rule_tag
+from functions.domain.policy.policy import Policy
+from functions.domain.policy.repair_policy import (
     FORGET_ATTEMPTS_AFTER,
     FORGET_RULE_ATTEMPTS_AFTER,
     HealthProblem,
@@ -29,15 +42,6 @@ from functions.domain.repair_policy import (
     next_repair,
     repair_policy_of,
 )
-from functions.domain.resources import (
-    JOINS_TAG,
-    METAL_BOOTS_WITHIN,
-    NEEDS_CONFIRMATION,
-    STANDALONE,
-    Instance,
-    Role,
-)
-from functions.domain.standalone import standalone_advice, standalone_repair
 from functions.reconcile.plan import (
     LATER,
     SOON,

@@ -8,11 +8,11 @@ from __future__ import annotations
 
 from datetime import datetime, timedelta
 
-from functions.domain.assess import Verdict
-from functions.domain.facts import Facts
-from functions.domain.policy import Policy
-from functions.domain.resources import Node
-from functions.domain.silent_hosts import may_move, moves_pods
+from functions.domain.machine.assess import Verdict
+from functions.domain.machine.facts import Facts
+from functions.domain.machine.silent_hosts import may_move, moves_pods
+from functions.domain.objects.resources import Node
+from functions.domain.policy.policy import Policy
 from functions.reconcile.plan import IMMEDIATELY, CordonUnreachable, MovePods, Requeue, Step
 
 # After this time, the witnesses must agree again.

@@ -5,7 +5,7 @@ from __future__ import annotations
 from dataclasses import dataclass
 from datetime import datetime
 
-from functions.domain.alerts import WARNING, AlertAttributes, AlertMessage
+from functions.domain.alerts.messages import WARNING, AlertAttributes, AlertMessage
 from functions.errors import ConfigurationError, RetryableError
 from functions.reconcile.ports import Alerts
 from functions.reconcile.steps.results import Failed

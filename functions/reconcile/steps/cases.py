@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from datetime import datetime
 
-from functions.domain import alert_texts
-from functions.domain.facts import Case, Phase, Unknown, read_or_unknown
-from functions.domain.resources import InstanceId
+from functions.domain.alerts import alert_texts
+from functions.domain.machine.facts import Case, Phase, Unknown, read_or_unknown
+from functions.domain.objects.resources import InstanceId
 from functions.errors import ConfigurationError, RetryableError
 from functions.reconcile.notify import notify, notify_or_raise
 from functions.reconcile.plan import STEP_WORDS, AlertNotReplaced, CloseCase, OpenCase

@@ -11,14 +11,14 @@ from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, replace
 from datetime import datetime, timedelta
 
-from functions.domain import alert_texts
-from functions.domain.alerts import FAILING_FOR, MUST_LAST
-from functions.domain.drain_policy import DrainRemedy, Obstacle, summarize_reasons
-from functions.domain.facts import Facts, read_or_unknown
-from functions.domain.notice import Cause
-from functions.domain.printable import printable
-from functions.domain.renewal import Evicted
-from functions.domain.resources import Transition
+from functions.domain.alerts import alert_texts
+from functions.domain.alerts.messages import FAILING_FOR, MUST_LAST
+from functions.domain.machine.facts import Facts, read_or_unknown
+from functions.domain.objects.notice import Cause
+from functions.domain.objects.printable import printable
+from functions.domain.objects.resources import Transition
+from functions.domain.policy.drain_policy import DrainRemedy, Obstacle, summarize_reasons
+from functions.domain.policy.renewal import Evicted
 from functions.errors import ConfigurationError, RetryableError
 from functions.reconcile.notify import notify, notify_if_lasting
 from functions.reconcile.plan import (

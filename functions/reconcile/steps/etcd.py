@@ -10,24 +10,25 @@ from contextlib import contextmanager
 from dataclasses import replace
 from datetime import datetime, timedelta
 
-from functions.domain import alert_texts, quorum, restore_texts
-from functions.domain.etcd import RunningSnapshot, Snapshot, StoredSnapshot
-from functions.domain.facts import Unknown, read_or_unknown
-from functions.domain.join_records import Admission
-from functions.domain.lasting_snapshots import (
+from functions.domain.alerts import alert_texts, restore_texts
+from functions.domain.etcd import quorum
+from functions.domain.etcd.lasting_snapshots import (
     LASTING_PREFIX,
     lasting_key,
     why_worse,
 )
-from functions.domain.requests import ALL_CONTROL_PLANES, ReconcileRequest
-from functions.domain.resources import InstanceId
-from functions.domain.snapshots import (
+from functions.domain.etcd.members import RunningSnapshot, Snapshot, StoredSnapshot
+from functions.domain.etcd.snapshots import (
     SNAPSHOT_ENDS_WITHIN,
     awaits_authorities,
     is_worth_recording,
     snapshot_key,
     with_saved_authorities,
 )
+from functions.domain.machine.facts import Unknown, read_or_unknown
+from functions.domain.objects.join_records import Admission
+from functions.domain.objects.requests import ALL_CONTROL_PLANES, ReconcileRequest
+from functions.domain.objects.resources import InstanceId
 from functions.errors import ConfigurationError, PermanentError, RefusedError, RetryableError
 from functions.reconcile.notify import notify, notify_if_lasting
 from functions.reconcile.plan import (

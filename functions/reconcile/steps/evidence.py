@@ -8,8 +8,8 @@ from concurrent.futures import Future, wait
 from datetime import datetime
 from typing import TypeVar
 
-from functions.domain.facts import Case, Facts, Unknown, read_or_unknown
-from functions.domain.machine_evidence import (
+from functions.domain.machine.facts import Case, Facts, Unknown, read_or_unknown
+from functions.domain.machine.machine_evidence import (
     JOURNALS,
     Lines,
     Occasion,
@@ -19,7 +19,7 @@ from functions.domain.machine_evidence import (
     may_answer,
     pod_names,
 )
-from functions.domain.resources import Node
+from functions.domain.objects.resources import Node
 from functions.reconcile.ports import Ports
 from functions.settings import Settings
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from datetime import datetime, timedelta
 
-from functions.domain import alert_texts
+from functions.domain.alerts import alert_texts
 from functions.errors import ConfigurationError, RetryableError
 from functions.reconcile.notify import notify, notify_if_lasting
 from functions.reconcile.plan import (

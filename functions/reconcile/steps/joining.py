@@ -5,11 +5,11 @@ from __future__ import annotations
 from datetime import datetime, timedelta
 from functools import partial
 
-from functions.domain import alert_texts
-from functions.domain.facts import FailedLaunch, Unknown, read_or_unknown
-from functions.domain.known_lines import without_secrets
-from functions.domain.resources import STANDALONE, InstanceId, Role, Transition
-from functions.domain.zones import ShiftKind, ZonalShift
+from functions.domain.alerts import alert_texts
+from functions.domain.disruption.zones import ShiftKind, ZonalShift
+from functions.domain.machine.facts import FailedLaunch, Unknown, read_or_unknown
+from functions.domain.machine.known_lines import without_secrets
+from functions.domain.objects.resources import STANDALONE, InstanceId, Role, Transition
 from functions.errors import ConfigurationError, RetryableError
 from functions.reconcile.cluster_snapshot import suspension_key
 from functions.reconcile.notify import FAILING_FOR, notify, notify_if_lasting

@@ -10,9 +10,9 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable
 from datetime import datetime, timedelta
 
-from functions.domain import alert_texts
-from functions.domain.facts import Unknown
-from functions.domain.resources import InstanceId
+from functions.domain.alerts import alert_texts
+from functions.domain.machine.facts import Unknown
+from functions.domain.objects.resources import InstanceId
 from functions.errors import ConfigurationError, RetryableError
 from functions.reconcile.notify import notify
 from functions.reconcile.plan import JoinLoadBalancers, LeaveLoadBalancers, WaitForTargets

@@ -4,11 +4,11 @@ from __future__ import annotations
 
 from datetime import datetime, timedelta
 
-from functions.domain.alert_texts import HOUR, sentence
-from functions.domain.alerts import THE_CLUSTER, WARNING, AlertMessage, Recurrence
-from functions.domain.pod_marks import MARKS_ANNOTATION, MOST_UNDONE, PodMarks
-from functions.domain.printable import names
-from functions.domain.resources import InstanceId
+from functions.domain.alerts.alert_texts import HOUR, sentence
+from functions.domain.alerts.messages import THE_CLUSTER, WARNING, AlertMessage, Recurrence
+from functions.domain.machine.pod_marks import MARKS_ANNOTATION, MOST_UNDONE, PodMarks
+from functions.domain.objects.printable import names
+from functions.domain.objects.resources import InstanceId
 from functions.errors import ConfigurationError, RetryableError
 from functions.reconcile.notify import notify
 from functions.reconcile.plan import MarkPods, NoteKubeletReturn, UnmarkPods

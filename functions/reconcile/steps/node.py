@@ -6,8 +6,8 @@ from collections.abc import Callable, Iterable
 from datetime import datetime, timedelta
 from typing import Protocol
 
-from functions.domain.facts import Absent
-from functions.domain.resources import NOTICE_ANNOTATION, Node
+from functions.domain.machine.facts import Absent
+from functions.domain.objects.resources import NOTICE_ANNOTATION, Node
 from functions.errors import ConfigurationError, ConflictError, RetryableError
 from functions.reconcile.plan import (
     AddFinalizer,

@@ -5,7 +5,7 @@ from __future__ import annotations
 from dataclasses import dataclass
 from datetime import timedelta
 
-from functions.domain.facts import Unknown
+from functions.domain.machine.facts import Unknown
 from functions.errors import FailureKind, RegrowError
 
 

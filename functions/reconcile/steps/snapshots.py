@@ -5,10 +5,8 @@ from __future__ import annotations
 from dataclasses import replace
 from datetime import datetime, timedelta
 
-from functions.domain.facts import Unknown, read_or_unknown
-from functions.domain.gate import UNREAD_FOR
-from functions.domain.resources import CLUSTER_TAG
-from functions.domain.saved_volumes import (
+from functions.domain.disruption.gate import UNREAD_FOR
+from functions.domain.disruption.saved_volumes import (
     CLAIMS_TAG,
     INSTANCE_TAG,
     RETRIED_FOR,
@@ -16,6 +14,8 @@ from functions.domain.saved_volumes import (
     loss_alert,
     record_of_drain,
 )
+from functions.domain.machine.facts import Unknown, read_or_unknown
+from functions.domain.objects.resources import CLUSTER_TAG
 from functions.errors import ConfigurationError, RetryableError
 from functions.reconcile.notify import notify
 from functions.reconcile.plan import SaveLocalVolumes

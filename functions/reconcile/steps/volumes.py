@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from datetime import datetime, timedelta
 
-from functions.domain import alert_texts
-from functions.domain.facts import Unknown, read_or_unknown
+from functions.domain.alerts import alert_texts
+from functions.domain.machine.facts import Unknown, read_or_unknown
 from functions.reconcile.notify import notify_or_raise
 from functions.reconcile.plan import SOON, AwaitDetach, WaitForVolumes
 from functions.reconcile.ports import Ports

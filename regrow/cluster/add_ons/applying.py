@@ -16,8 +16,8 @@ from urllib.parse import urlencode
 
 from botocore.exceptions import ClientError
 
-from functions.domain.known_lines import without_secrets
-from functions.domain.printable import excerpt, printable_lines
+from functions.domain.machine.known_lines import without_secrets
+from functions.domain.objects.printable import excerpt, printable_lines
 from infra.node.add_ons import FOLDER
 from regrow.aws import names
 from regrow.aws.groups import control_planes

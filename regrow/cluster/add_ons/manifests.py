@@ -14,7 +14,7 @@ from dataclasses import dataclass, field
 from ipaddress import IPv4Network, ip_network
 from pathlib import Path
 
-from functions.domain.printable import excerpt
+from functions.domain.objects.printable import excerpt
 from regrow.basics.errors import DeploymentError
 from regrow.basics.progress import Say
 from regrow.basics.typed_files import read_bytes, refuse_large

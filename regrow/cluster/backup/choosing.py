@@ -16,9 +16,9 @@ import yaml
 from botocore.exceptions import ClientError
 
 from functions.clients.backups import BackupsClient
-from functions.domain.etcd import StoredSnapshot, Versions
-from functions.domain.lasting_snapshots import LASTING_PREFIX, is_taken_by
-from functions.domain.printable import excerpt
+from functions.domain.etcd.lasting_snapshots import LASTING_PREFIX, is_taken_by
+from functions.domain.etcd.members import StoredSnapshot, Versions
+from functions.domain.objects.printable import excerpt
 from functions.errors import RegrowError
 from infra.node.base.failures import NodeError
 from infra.node.base.machine import BACKUP_PARAMETER
@@ -29,7 +29,7 @@ from regrow.aws.lookups import is_denied
 from regrow.aws.stack import describe, standing
 from regrow.basics.errors import DeploymentError
 from regrow.basics.progress import Say
-from regrow.snapshot_check import why_unusable
+from regrow.cluster.backup.snapshot_check import why_unusable
 
 _GOING_BACK = "To restore a cluster that exists, see `regrow runbook etcd`"
 _PERMISSIONS = "`regrow policy create FILE --from-backup` prints the permissions that you need"

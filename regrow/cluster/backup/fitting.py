@@ -6,8 +6,8 @@ from collections.abc import Mapping
 from dataclasses import dataclass
 from datetime import datetime
 
-from functions.domain.durations import duration_text
-from functions.domain.printable import excerpt, names
+from functions.domain.objects.durations import duration_text
+from functions.domain.objects.printable import excerpt, names
 from regrow.cluster.backup.choosing import Backup
 from regrow.cluster.images.versions import Version
 

@@ -10,11 +10,11 @@ from collections.abc import Callable
 from dataclasses import dataclass
 from typing import Protocol
 
-from functions.domain.etcd import StoredSnapshot
-from functions.domain.printable import excerpt
-from functions.domain.resources import InstanceId
-from functions.domain.restore import Action, MachineState, Phase
-from functions.domain.snapshots import TOO_LARGE
+from functions.domain.etcd.members import StoredSnapshot
+from functions.domain.etcd.restore import Action, MachineState, Phase
+from functions.domain.etcd.snapshots import TOO_LARGE
+from functions.domain.objects.printable import excerpt
+from functions.domain.objects.resources import InstanceId
 from functions.errors import RetryableError
 from regrow.basics.errors import DeploymentError
 from regrow.basics.progress import Say

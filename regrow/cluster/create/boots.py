@@ -10,15 +10,15 @@ import click
 from botocore.exceptions import BotoCoreError, ClientError
 
 from functions.clients.ec2 import Ec2Client
-from functions.domain.facts import read_or_unknown
-from functions.domain.known_lines import without_secrets
-from functions.domain.printable import excerpt, printable, printable_lines
-from functions.domain.resources import CLUSTER_TAG, RUNNING_STATES, Instance, InstanceId
+from functions.domain.machine.facts import read_or_unknown
+from functions.domain.machine.known_lines import without_secrets
+from functions.domain.objects.printable import excerpt, printable, printable_lines
+from functions.domain.objects.resources import CLUSTER_TAG, RUNNING_STATES, Instance, InstanceId
 from functions.errors import RegrowError
-from regrow.advice import follow_up
 from regrow.aws import names
 from regrow.aws.groups import Group, groups_with
 from regrow.aws.run_command import run
+from regrow.basics.advice import follow_up
 from regrow.basics.progress import Say
 from regrow.errors import NotReadError, aws_errors
 from regrow.installation import Account

@@ -13,8 +13,8 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any
 
-from functions.domain.printable import excerpt, quoted
-from functions.domain.resources import VERSION_TAG
+from functions.domain.objects.printable import excerpt, quoted
+from functions.domain.objects.resources import VERSION_TAG
 from regrow.aws import names, template_files
 from regrow.aws.account_rules import AccountRules
 from regrow.aws.backups import has_key

@@ -11,7 +11,7 @@ from functools import partial
 from typing import Any
 
 from functions.clients.parts import PartsClient
-from functions.domain.facts import read_or_unknown
+from functions.domain.machine.facts import read_or_unknown
 from regrow.aws import kms_keys, names, template_files
 from regrow.aws.backups import HAS_KEY, has_key, key_alias
 from regrow.aws.group_sizes import allow_fewer, size_changes

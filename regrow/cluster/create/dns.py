@@ -15,7 +15,7 @@ from typing import Any
 
 from botocore.exceptions import BotoCoreError, ClientError
 
-from functions.domain.printable import printable
+from functions.domain.objects.printable import printable
 from infra.node.upgrade_control_plane import OWN_API
 from regrow.aws.groups import control_planes
 from regrow.aws.shell import Shell

@@ -6,7 +6,7 @@ from typing import Any
 
 from botocore.exceptions import BotoCoreError, ClientError
 
-from functions.domain.printable import printable_lines
+from functions.domain.objects.printable import printable_lines
 from regrow.aws import names
 from regrow.aws.groups import group_named
 from regrow.aws.launches import lasting_refusal

@@ -7,7 +7,7 @@ from datetime import UTC, datetime
 from typing import Any
 
 from functions.clients.ssm_commands import SsmCommandsClient
-from functions.domain.resources import GROUP_TAG
+from functions.domain.objects.resources import GROUP_TAG
 from infra.node.configuration import API_PORT
 from regrow.aws.backups import authorities_path
 from regrow.aws.groups import control_planes

@@ -9,7 +9,7 @@ from pathlib import Path
 from tempfile import TemporaryDirectory
 from typing import Any
 
-from functions.domain.printable import printable_lines
+from functions.domain.objects.printable import printable_lines
 from regrow.aws import names
 from regrow.aws.groups import control_planes, group_named
 from regrow.aws.kms_keys import own_alias
@@ -23,7 +23,7 @@ from regrow.cluster.create.planner import Creation
 from regrow.cluster.create.prices import PriceList
 from regrow.cluster.create.warnings import account_warnings, expiry_warnings, warnings_about
 from regrow.cluster.file.cluster_spec import ClusterSpec
-from regrow.secret_readers import exposures
+from regrow.deploy.secret_readers import exposures
 
 
 @dataclass

@@ -10,7 +10,7 @@ from typing import Any
 
 from botocore.config import Config
 
-from functions.domain.printable import excerpt
+from functions.domain.objects.printable import excerpt
 from regrow.errors import NotReadError, aws_errors
 
 _API_REGION = "us-east-1"

@@ -9,8 +9,8 @@ from datetime import UTC, datetime, timedelta
 from typing import Any
 from uuid import uuid4
 
-from functions.domain.durations import duration_text
-from functions.domain.requests import ALL_CONTROL_PLANES, ReconcileRequest
+from functions.domain.objects.durations import duration_text
+from functions.domain.objects.requests import ALL_CONTROL_PLANES, ReconcileRequest
 from regrow import PROJECT
 from regrow.aws import names
 from regrow.aws.groups import Group

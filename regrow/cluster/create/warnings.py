@@ -10,9 +10,9 @@ from typing import Any
 from botocore.exceptions import ClientError
 
 from functions.clients.table.state_store import StateStore
-from functions.domain.facts import Unknown, read_or_unknown
-from functions.domain.size_limit import size_warnings
-from functions.domain.zones import zone_warning
+from functions.domain.disruption.zones import zone_warning
+from functions.domain.machine.facts import Unknown, read_or_unknown
+from functions.domain.policy.size_limit import size_warnings
 from regrow.aws import names, template_files
 from regrow.aws.lookups import if_allowed
 from regrow.aws.quotas import concurrency_checks

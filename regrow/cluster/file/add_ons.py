@@ -9,7 +9,7 @@ from pathlib import Path
 from typing import Any
 from urllib.parse import urlsplit
 
-from functions.domain.printable import excerpt, quoted
+from functions.domain.objects.printable import excerpt, quoted
 from regrow.basics.typed_files import beside
 
 FLANNEL = "flannel"

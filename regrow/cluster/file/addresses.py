@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator, Mapping
 from ipaddress import IPv4Address, IPv4Network
 
-from functions.domain.printable import quoted
+from functions.domain.objects.printable import quoted
 
 SERVICES = IPv4Network("10.96.0.0/12")
 """The default addresses of services in kubeadm (ClusterConfiguration, serviceSubnet)."""

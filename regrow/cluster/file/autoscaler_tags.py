@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Iterator, Mapping
 from typing import Any
 
-from functions.domain.printable import excerpt
+from functions.domain.objects.printable import excerpt
 from regrow.basics.changes import Change
 from regrow.cluster.file.group_tags import present_tags, tag_update
 

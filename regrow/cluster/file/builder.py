@@ -9,7 +9,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field
 from enum import Enum, auto
 
-from functions.domain.printable import excerpt, quoted
+from functions.domain.objects.printable import excerpt, quoted
 from infra.node.image.prepare_image import OLDEST
 from regrow.aws.account_rules import AccountRules
 from regrow.basics.errors import DeploymentError

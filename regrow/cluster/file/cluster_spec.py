@@ -15,9 +15,14 @@ from ipaddress import IPv4Network
 from pathlib import Path
 from typing import Any, TypeVar
 
-from functions.domain.printable import excerpt, printable, quoted
-from functions.domain.renewal_tags import MAX_AGE_TAG, PERCENT_TAG, WINDOW_TAG, usual_spelling
-from functions.domain.resources import Transition
+from functions.domain.objects.printable import excerpt, printable, quoted
+from functions.domain.objects.resources import Transition
+from functions.domain.policy.renewal_tags import (
+    MAX_AGE_TAG,
+    PERCENT_TAG,
+    WINDOW_TAG,
+    usual_spelling,
+)
 from functions.settings import LABEL_PAIR, Settings
 from infra.node.base.machine import Options
 from regrow.aws.account_rules import AccountRules

@@ -9,8 +9,8 @@ import re
 from collections.abc import Iterator, Mapping
 from typing import Any
 
-from functions.domain.condition_rules import RULE_FORMAT, RULE_TAG, rule_errors
-from functions.domain.printable import excerpt, quoted
+from functions.domain.objects.printable import excerpt, quoted
+from functions.domain.policy.condition_rules import RULE_FORMAT, RULE_TAG, rule_errors
 from regrow.basics.changes import Change
 from regrow.cluster.file.group_tags import present_tags, tag_update
 

@@ -6,7 +6,7 @@ import re
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
 
-from functions.domain.printable import excerpt, quoted
+from functions.domain.objects.printable import excerpt, quoted
 from regrow.basics.errors import DeploymentError
 
 _ZONE = re.compile(r"[a-z]|[a-z][a-z0-9-]{1,60}[0-9][a-z]")

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
-from functions.domain.printable import excerpt
+from functions.domain.objects.printable import excerpt
 
 RESTORES = ("ask", "survivor", "snapshot")
 _UNMISTAKABLE = (

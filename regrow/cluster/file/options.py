@@ -8,7 +8,7 @@ from fnmatch import fnmatchcase
 from pathlib import Path
 from typing import Any
 
-from functions.domain.printable import excerpt, quoted
+from functions.domain.objects.printable import excerpt, quoted
 from infra.node.base.machine import Options
 from infra.node.joining.options import FILES
 from regrow.basics.errors import DeploymentError

@@ -9,7 +9,7 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
-from functions.domain.printable import quoted
+from functions.domain.objects.printable import quoted
 from regrow.basics.errors import DeploymentError
 from regrow.basics.typed_files import beside, read_json
 

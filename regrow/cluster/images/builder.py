@@ -10,7 +10,7 @@ from typing import Any
 
 from botocore.exceptions import ClientError
 
-from functions.domain.printable import printable
+from functions.domain.objects.printable import printable
 from infra.node.image.packages import FIXED_BY_PREPARE
 from infra.node.image.prepare_image import AMISS
 from regrow.aws.instance_types import refuse_unfit_types, try_launches

@@ -10,8 +10,8 @@ from typing import Any
 
 from botocore.exceptions import BotoCoreError, ClientError
 
-from functions.domain.printable import printable
-from functions.domain.resources import VERSION_TAG
+from functions.domain.objects.printable import printable
+from functions.domain.objects.resources import VERSION_TAG
 from regrow.aws import image_features, trial_names
 from regrow.aws.free_plan import forbidden_types
 from regrow.aws.shell import Job

@@ -8,8 +8,8 @@ from typing import Any
 
 from botocore.exceptions import ClientError
 
-from functions.domain.printable import excerpt
-from functions.domain.resources import VERSION_TAG
+from functions.domain.objects.printable import excerpt
+from functions.domain.objects.resources import VERSION_TAG
 from regrow.aws.image_features import tag_of
 from regrow.aws.instance_types import refuse_unfit_types, try_launches
 from regrow.aws.lookups import if_allowed

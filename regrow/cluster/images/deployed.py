@@ -5,7 +5,7 @@ from __future__ import annotations
 from dataclasses import dataclass
 from typing import Any
 
-from functions.domain.resources import VERSION_TAG
+from functions.domain.objects.resources import VERSION_TAG
 from regrow.aws import names
 from regrow.aws.image_features import tag_of
 from regrow.aws.stack import parameters_of, standing

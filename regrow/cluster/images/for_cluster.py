@@ -9,7 +9,7 @@ from typing import Any
 
 from botocore.exceptions import ClientError
 
-from functions.domain.printable import command_line, printable
+from functions.domain.objects.printable import command_line, printable
 from regrow.aws import names, template_files
 from regrow.aws.instance_types import try_launches
 from regrow.aws.lookups import if_allowed

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 from typing import Any
 
-from functions.domain.printable import command_line, printable
+from functions.domain.objects.printable import command_line, printable
 from regrow.aws import names
 from regrow.aws.image_features import tag_of
 from regrow.aws.lookups import listed

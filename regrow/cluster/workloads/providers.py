@@ -8,7 +8,7 @@ from typing import Any
 from botocore.exceptions import BotoCoreError, ClientError
 from botocore.parsers import ResponseParserError
 
-from functions.domain.printable import excerpt
+from functions.domain.objects.printable import excerpt
 from regrow.aws import names
 from regrow.aws.stack import deployed_template, standing
 from regrow.basics.progress import Say

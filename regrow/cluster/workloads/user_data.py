@@ -9,7 +9,7 @@ from collections.abc import Mapping
 from hashlib import sha256
 from typing import Any
 
-from functions.domain.printable import excerpt
+from functions.domain.objects.printable import excerpt
 from infra.node.base.machine import Options
 from infra.node.joining.options import pack, unpack
 from regrow.basics.errors import DeploymentError

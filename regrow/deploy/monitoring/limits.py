@@ -9,7 +9,7 @@ from enum import StrEnum
 from pathlib import Path
 from typing import Any
 
-from functions.domain.printable import excerpt, printable, quoted
+from functions.domain.objects.printable import excerpt, printable, quoted
 from regrow import PROJECT
 from regrow.basics.errors import DeploymentError
 from regrow.basics.typed_files import first_problems, read_json

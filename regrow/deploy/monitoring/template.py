@@ -10,7 +10,7 @@ import re
 from collections.abc import Sequence
 from typing import Any
 
-from functions.domain.urgency import MINIMAL_ALARMS, URGENT_ALARMS
+from functions.domain.alerts.urgency import MINIMAL_ALARMS, URGENT_ALARMS
 from functions.events.pages import pager_topic
 from regrow.aws import names
 from regrow.deploy.monitoring.dashboard import dashboard

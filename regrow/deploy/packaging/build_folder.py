@@ -8,7 +8,7 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
 
-from functions.domain.printable import quoted
+from functions.domain.objects.printable import quoted
 from regrow import PROJECT
 from regrow.basics.errors import DeploymentError, refuse_windows
 from regrow.deploy.packaging.chalice_project import Project

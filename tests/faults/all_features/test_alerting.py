@@ -11,9 +11,9 @@ from datetime import timedelta
 
 import pytest
 
-from functions.domain.alerts import AlertAttributes, AlertKind, AlertMessage, Severity
-from functions.domain.requests import ReconcileRequest
-from functions.domain.resources import Condition, InstanceId
+from functions.domain.alerts.messages import AlertAttributes, AlertKind, AlertMessage, Severity
+from functions.domain.objects.requests import ReconcileRequest
+from functions.domain.objects.resources import Condition, InstanceId
 from functions.errors import ConfigurationError, RetryableError
 from functions.reconcile.notify import (
     ALERT_WINDOW,

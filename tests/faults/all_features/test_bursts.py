@@ -6,7 +6,7 @@ from datetime import timedelta
 
 import pytest
 
-from functions.domain.requests import ReconcileRequest
+from functions.domain.objects.requests import ReconcileRequest
 from functions.errors import RetryableError
 from lab.cloud.throttling import NON_MUTATING
 from tests.faults.helpers.bursts import spot_is_interrupted, zone_is_terminated

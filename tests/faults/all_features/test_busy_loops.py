@@ -11,9 +11,9 @@ from datetime import timedelta
 
 import pytest
 
-from functions.domain.repair_policy import REPAIR_SILENT_TAG
-from functions.domain.requests import ALL_CONTROL_PLANES, ReconcileRequest
-from functions.domain.resources import InstanceState, Pod, Transition
+from functions.domain.objects.requests import ALL_CONTROL_PLANES, ReconcileRequest
+from functions.domain.objects.resources import InstanceState, Pod, Transition
+from functions.domain.policy.repair_policy import REPAIR_SILENT_TAG
 from functions.errors import RetryableError
 from tests.faults.helpers.driving import run_for
 from tests.model.builders import NOW, ONE, SETTINGS, TWO, WORKERS, machine, node, record

@@ -7,9 +7,13 @@ from datetime import timedelta
 
 import pytest
 
-from functions.domain.repair_policy import CONDITIONS_TAG, REPAIR_IMPAIRED_TAG, REPAIR_SILENT_TAG
-from functions.domain.resources import MODE_TAG, Condition, InstanceState
-from functions.domain.stage_tags import tags_of, tags_to_heal
+from functions.domain.objects.resources import MODE_TAG, Condition, InstanceState
+from functions.domain.policy.repair_policy import (
+    CONDITIONS_TAG,
+    REPAIR_IMPAIRED_TAG,
+    REPAIR_SILENT_TAG,
+)
+from functions.domain.policy.stage_tags import tags_of, tags_to_heal
 from functions.reconcile.plan import SuspendLaunches
 from functions.reconcile.steps.joining import suspend_launch
 from tests.faults.helpers.group_setup import (

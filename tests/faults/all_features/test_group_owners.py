@@ -6,10 +6,15 @@ from datetime import timedelta
 import pytest
 
 from functions.admin.commands import handle
-from functions.domain.group_owners import own_tags
-from functions.domain.known_groups import KnownGroup
-from functions.domain.resources import CLUSTER_TAG, GROUP_TAG, MANAGED_NODE_GROUP_TAG, PAUSE_TAG
-from functions.domain.stage_tags import tags_of, tags_to_heal
+from functions.domain.objects.resources import (
+    CLUSTER_TAG,
+    GROUP_TAG,
+    MANAGED_NODE_GROUP_TAG,
+    PAUSE_TAG,
+)
+from functions.domain.policy.group_owners import own_tags
+from functions.domain.policy.known_groups import KnownGroup
+from functions.domain.policy.stage_tags import tags_of, tags_to_heal
 from functions.errors import RetryableError
 from regrow.texts.status_text import exit_code
 from tests.faults.helpers.group_setup import (

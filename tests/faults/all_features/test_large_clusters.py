@@ -5,10 +5,10 @@ from dataclasses import replace
 import pytest
 
 from functions.admin.commands import handle
-from functions.domain.leases import LateLease, Lease, unreachable_key
-from functions.domain.requests import ALL_LEASES, ReconcileRequest
-from functions.domain.silent_hosts import MOVE_PODS_TAG, Probe
-from functions.domain.size_limit import size_warnings
+from functions.domain.machine.silent_hosts import MOVE_PODS_TAG, Probe
+from functions.domain.objects.leases import LateLease, Lease, unreachable_key
+from functions.domain.objects.requests import ALL_LEASES, ReconcileRequest
+from functions.domain.policy.size_limit import size_warnings
 from functions.errors import RetryableError
 from functions.reconcile.hosts import LARGE
 from functions.reconcile.lease_check import MOST_SINGLE_FLAGS, request_moves

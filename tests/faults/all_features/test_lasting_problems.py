@@ -8,10 +8,10 @@ from datetime import timedelta
 
 import pytest
 
-from functions.domain.drain_policy import OnDeadline
-from functions.domain.facts import Pause
-from functions.domain.requests import ReconcileRequest
-from functions.domain.resources import GROUP_TAG, InstanceId, InstanceState, Transition
+from functions.domain.machine.facts import Pause
+from functions.domain.objects.requests import ReconcileRequest
+from functions.domain.objects.resources import GROUP_TAG, InstanceId, InstanceState, Transition
+from functions.domain.policy.drain_policy import OnDeadline
 from functions.errors import ConfigurationError, RetryableError
 from tests.faults.helpers.driving import Drive, run_for
 from tests.model.builders import CLUSTER, ONE, SETTINGS, TWO, WORKERS, machine

@@ -11,8 +11,8 @@ from datetime import timedelta
 
 import pytest
 
-from functions.domain.requests import ReconcileRequest
-from functions.domain.resources import InstanceState, Taint
+from functions.domain.objects.requests import ReconcileRequest
+from functions.domain.objects.resources import InstanceState, Taint
 from tests.faults.helpers.driving import run_for, run_to_end
 from tests.model.builders import ONE, TARGET_GROUP
 from tests.model.world import Call, World

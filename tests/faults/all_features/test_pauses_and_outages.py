@@ -9,9 +9,9 @@ from datetime import timedelta
 
 import pytest
 
-from functions.domain.drain_policy import OnDeadline
-from functions.domain.requests import ReconcileRequest
-from functions.domain.resources import InstanceState, Taint, Transition
+from functions.domain.objects.requests import ReconcileRequest
+from functions.domain.objects.resources import InstanceState, Taint, Transition
+from functions.domain.policy.drain_policy import OnDeadline
 from functions.errors import ConfigurationError, RetryableError
 from tests.faults.helpers.driving import one_pass, run_for
 from tests.model.builders import CLUSTER, NOW, ONE, OUT_OF_SERVICE, SETTINGS, TWO, node, pause

@@ -5,9 +5,9 @@ from dataclasses import replace
 
 import pytest
 
-from functions.domain.notice import Cause, Notice
-from functions.domain.repair_policy import REPAIR_SILENT_TAG
-from functions.domain.requests import ReconcileRequest
+from functions.domain.objects.notice import Cause, Notice
+from functions.domain.objects.requests import ReconcileRequest
+from functions.domain.policy.repair_policy import REPAIR_SILENT_TAG
 from functions.reconcile.hosts import LARGE
 from tests.faults.helpers.driving import deliver_batch
 from tests.faults.helpers.unhealthy_workers import AT_ONCE, MINUTE, SECOND

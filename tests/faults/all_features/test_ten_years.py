@@ -6,7 +6,7 @@ from pathlib import Path
 import pytest
 from click.testing import CliRunner
 
-from functions.domain.upkeep import YEAR
+from functions.domain.etcd.upkeep import YEAR
 from functions.settings import Settings
 from regrow.cli import main
 from regrow.cluster.file.cluster_spec import read_spec

@@ -11,12 +11,12 @@ from dataclasses import dataclass, field, replace
 from datetime import datetime, timedelta
 from itertools import count
 
-from functions.domain.drain_policy import Obstacle
-from functions.domain.node_selectors import HOSTNAME_LABEL, NodeSelector, Requirement
-from functions.domain.pod_needs import PODS, UNIT, AntiAffinity, HostPort
-from functions.domain.resources import Condition, InstanceState, Pod, Taint, Toleration
-from functions.domain.sandboxes import FAILED, PodEvent
-from functions.domain.volumes import Volume
+from functions.domain.disruption.volumes import Volume
+from functions.domain.machine.sandboxes import FAILED, PodEvent
+from functions.domain.objects.node_selectors import HOSTNAME_LABEL, NodeSelector, Requirement
+from functions.domain.objects.pod_needs import PODS, UNIT, AntiAffinity, HostPort
+from functions.domain.objects.resources import Condition, InstanceState, Pod, Taint, Toleration
+from functions.domain.policy.drain_policy import Obstacle
 from tests.faults.comparison.scenes import Budget, Pool, Workload
 from tests.faults.helpers.node_faults import BROKEN_PLUGIN
 from tests.model.builders import node

@@ -10,19 +10,19 @@ from heapq import heappop, heappush
 from itertools import count
 
 from functions.admin.commands import handle
-from functions.domain.lifecycle_hooks import HOOKS_OF_HEAL, TERMINATE_HOOK
-from functions.domain.notice import ScheduledEvent
-from functions.domain.outdated import Launch, Launches
-from functions.domain.requests import ReconcileRequest
-from functions.domain.resources import (
+from functions.domain.disruption.outdated import Launch, Launches
+from functions.domain.disruption.volumes import LOCAL_VOLUMES_TAG
+from functions.domain.objects.lifecycle_hooks import HOOKS_OF_HEAL, TERMINATE_HOOK
+from functions.domain.objects.notice import ScheduledEvent
+from functions.domain.objects.requests import ReconcileRequest
+from functions.domain.objects.resources import (
     CONTROL_PLANE_LABEL,
     JOINS_TAG,
     Condition,
     InstanceState,
     Taint,
 )
-from functions.domain.stage_tags import tags_to_heal
-from functions.domain.volumes import LOCAL_VOLUMES_TAG
+from functions.domain.policy.stage_tags import tags_to_heal
 from functions.errors import RefusedError
 from functions.renewal.requests import request_renewal
 from functions.settings import Settings

@@ -8,8 +8,8 @@ from dataclasses import replace
 
 import pytest
 
-from functions.domain.node_selectors import NodeSelector
-from functions.domain.volumes import Volume
+from functions.domain.disruption.volumes import Volume
+from functions.domain.objects.node_selectors import NodeSelector
 from tests.faults.comparison.judging import harms, omissions, play
 from tests.faults.comparison.kubernetes import ZONE
 from tests.faults.comparison.playing import MINUTE, Outcome, Play

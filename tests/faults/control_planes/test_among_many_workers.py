@@ -5,8 +5,8 @@ from datetime import timedelta
 
 import pytest
 
-from functions.domain.requests import ALL_CONTROL_PLANES, ReconcileRequest
-from functions.domain.resources import CONTROL_PLANE_LABEL
+from functions.domain.objects.requests import ALL_CONTROL_PLANES, ReconcileRequest
+from functions.domain.objects.resources import CONTROL_PLANE_LABEL
 from functions.errors import RetryableError
 from functions.reconcile.hosts import LARGE
 from tests.faults.helpers.driving import one_pass

@@ -4,9 +4,9 @@ from dataclasses import replace
 
 import pytest
 
-from functions.domain.ending import has_api_address
-from functions.domain.lifecycle_hooks import HOOKS_OF_HEAL
-from functions.domain.stage_tags import tags_to_heal
+from functions.domain.etcd.ending import has_api_address
+from functions.domain.objects.lifecycle_hooks import HOOKS_OF_HEAL
+from functions.domain.policy.stage_tags import tags_to_heal
 from tests.faults.helpers.control_planes import change_member
 from tests.faults.helpers.operator_actions import change_group, command, outdate_control_planes
 from tests.faults.helpers.protected import HEAL, Protected, Script, installed

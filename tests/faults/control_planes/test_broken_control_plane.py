@@ -10,9 +10,9 @@ from itertools import count, cycle
 import pytest
 
 from functions.admin.commands import handle
-from functions.domain.facts import Absent, Pause
-from functions.domain.outdated import Launch, Launches
-from functions.domain.repair_policy import REPAIR_IMPAIRED_TAG, REPAIR_SILENT_TAG
+from functions.domain.disruption.outdated import Launch, Launches
+from functions.domain.machine.facts import Absent, Pause
+from functions.domain.policy.repair_policy import REPAIR_IMPAIRED_TAG, REPAIR_SILENT_TAG
 from functions.errors import RetryableError
 from functions.settings import Settings
 from tests.faults.helpers.control_planes import (

@@ -7,8 +7,8 @@ from collections.abc import Callable, Iterator
 import pytest
 from _pytest.mark import ParameterSet
 
-from functions.domain.requests import ALL_CONTROL_PLANES as LINE
-from functions.domain.requests import ReconcileRequest
+from functions.domain.objects.requests import ALL_CONTROL_PLANES as LINE
+from functions.domain.objects.requests import ReconcileRequest
 from functions.errors import ConfigurationError, RegrowError, RetryableError
 from tests.faults.helpers.changing_control_planes import (
     STORIES,

@@ -13,9 +13,9 @@ from threading import Barrier, Event
 import pytest
 
 from functions.control_planes.control_plane_pass import run_control_plane_pass
-from functions.domain.requests import ALL_CONTROL_PLANES as LINE
-from functions.domain.requests import ReconcileRequest
-from functions.domain.resources import InstanceId, InstanceState, Pod, Transition
+from functions.domain.objects.requests import ALL_CONTROL_PLANES as LINE
+from functions.domain.objects.requests import ReconcileRequest
+from functions.domain.objects.resources import InstanceId, InstanceState, Pod, Transition
 from functions.errors import ConfigurationError, RegrowError, RetryableError
 from tests.faults.helpers.control_planes import (
     FIRST,

@@ -6,7 +6,7 @@ from dataclasses import replace
 
 import pytest
 
-from functions.domain.resources import InstanceState, Transition
+from functions.domain.objects.resources import InstanceState, Transition
 from functions.reconcile.plan import SuspendLaunches
 from functions.reconcile.steps.joining import suspend_launch
 from tests.faults.helpers.operator_actions import change_group

@@ -1,7 +1,7 @@
 """Every path that terminates a control plane passes the same two decisions.
 
-They are `functions/domain/restrictions.py` and `functions/domain/ending.py`. A repair also needs a
-permit of `functions/domain/gate.py`.
+They are `functions/domain/machine/restrictions.py` and `functions/domain/etcd/ending.py`. A repair
+also needs a permit of `functions/domain/disruption/gate.py`.
 """
 
 import ast
@@ -12,10 +12,10 @@ from pathlib import Path
 import pytest
 
 import functions
-from functions.domain.gate import Permit
-from functions.domain.repair_policy import RepairRecord
-from functions.domain.resources import MODE_TAG, PAUSE_TAG
-from functions.domain.restore import Stage
+from functions.domain.disruption.gate import Permit
+from functions.domain.etcd.restore import Stage
+from functions.domain.objects.resources import MODE_TAG, PAUSE_TAG
+from functions.domain.policy.repair_policy import RepairRecord
 from functions.errors import RefusedError
 from functions.reconcile.execute import execute
 from functions.reconcile.plan import Plan, RebootInstance, ReplaceInstance

@@ -9,10 +9,10 @@ from itertools import takewhile
 
 import pytest
 
-from functions.domain.repair_policy import REPAIR_SILENT_TAG, RepairAction
-from functions.domain.requests import ALL_CONTROL_PLANES as LINE
-from functions.domain.requests import ReconcileRequest
-from functions.domain.resources import InstanceId
+from functions.domain.objects.requests import ALL_CONTROL_PLANES as LINE
+from functions.domain.objects.requests import ReconcileRequest
+from functions.domain.objects.resources import InstanceId
+from functions.domain.policy.repair_policy import REPAIR_SILENT_TAG, RepairAction
 from functions.errors import ConfigurationError, RegrowError, RetryableError
 from tests.faults.helpers.control_planes import (
     FIRST,

@@ -14,10 +14,15 @@ import pytest
 from hypothesis import HealthCheck, given, settings
 from hypothesis import strategies as st
 
-from functions.domain.notice import REBALANCE_VALID_FOR, Notice
-from functions.domain.policy import Rebalance
-from functions.domain.requests import ReconcileRequest
-from functions.domain.resources import EXCLUDED_LABEL, REGROW_ANNOTATIONS, InstanceId, InstanceState
+from functions.domain.objects.notice import REBALANCE_VALID_FOR, Notice
+from functions.domain.objects.requests import ReconcileRequest
+from functions.domain.objects.resources import (
+    EXCLUDED_LABEL,
+    REGROW_ANNOTATIONS,
+    InstanceId,
+    InstanceState,
+)
+from functions.domain.policy.policy import Rebalance
 from functions.errors import ConfigurationError, ConflictError, RegrowError, RetryableError
 from tests.faults.helpers.announced_workers import (
     DRAINING_ADVICE,

@@ -4,7 +4,7 @@ from datetime import timedelta
 
 import pytest
 
-from functions.domain.drain_policy import Obstacle, OnDeadline
+from functions.domain.policy.drain_policy import Obstacle, OnDeadline
 from functions.errors import RetryableError
 from tests.faults.helpers.drains import alert_about_pods, seconds, with_pod
 from tests.faults.helpers.renewals import renew

@@ -5,7 +5,7 @@ from datetime import timedelta
 
 import pytest
 
-from functions.domain.resources import Pod
+from functions.domain.objects.resources import Pod
 from functions.errors import RetryableError
 from tests.faults.comparison.playing import Play
 from tests.faults.comparison.scenes import Event, Kind, Pool, Scene, Worker, Workload

@@ -7,10 +7,10 @@ from datetime import timedelta
 
 import pytest
 
-from functions.domain.drain_policy import OnDeadline
-from functions.domain.lifecycle_hooks import TERMINATE_HOOK, LifecycleHook, longest_drain
-from functions.domain.notice import ScheduledEvent
-from functions.domain.resources import Transition
+from functions.domain.objects.lifecycle_hooks import TERMINATE_HOOK, LifecycleHook, longest_drain
+from functions.domain.objects.notice import ScheduledEvent
+from functions.domain.objects.resources import Transition
+from functions.domain.policy.drain_policy import OnDeadline
 from functions.errors import RetryableError
 from tests.faults.helpers.drains import alert_about_pods, seconds, with_pod
 from tests.faults.helpers.renewals import renew

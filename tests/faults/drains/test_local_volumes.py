@@ -5,10 +5,10 @@ from datetime import timedelta
 
 import pytest
 
-from functions.domain.requests import ReconcileRequest
-from functions.domain.resources import CLUSTER_TAG, InstanceState
-from functions.domain.saved_volumes import CLAIMS_TAG, Disk, DiskSnapshot
-from functions.domain.volumes import LOCAL_VOLUMES_TAG
+from functions.domain.disruption.saved_volumes import CLAIMS_TAG, Disk, DiskSnapshot
+from functions.domain.disruption.volumes import LOCAL_VOLUMES_TAG
+from functions.domain.objects.requests import ReconcileRequest
+from functions.domain.objects.resources import CLUSTER_TAG, InstanceState
 from functions.errors import ConfigurationError, RefusedError, RetryableError
 from tests.faults.helpers.databases import NODE_LABEL, add_local_pod, add_pod, add_volume, alert
 from tests.faults.helpers.drains import seconds

@@ -5,7 +5,7 @@ from datetime import timedelta
 
 import pytest
 
-from functions.domain.notice import ScheduledEvent
+from functions.domain.objects.notice import ScheduledEvent
 from tests.faults.helpers.driving import run_for
 from tests.model.builders import machine
 from tests.model.worlds import a_cluster, schedule

@@ -14,10 +14,10 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from functions.admin.explain import explain_machine
-from functions.domain.notice import REBALANCE_VALID_FOR
-from functions.domain.policy import Rebalance
-from functions.domain.requests import ReconcileRequest
-from functions.domain.resources import InstanceId
+from functions.domain.objects.notice import REBALANCE_VALID_FOR
+from functions.domain.objects.requests import ReconcileRequest
+from functions.domain.objects.resources import InstanceId
+from functions.domain.policy.policy import Rebalance
 from functions.reconcile.decision import Decision, decide
 from functions.reconcile.instance_pass import carry_out
 from functions.settings import Settings

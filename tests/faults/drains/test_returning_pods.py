@@ -7,7 +7,7 @@ from datetime import timedelta
 
 import pytest
 
-from functions.domain.resources import UNSCHEDULABLE_TAINT, Pod, Toleration
+from functions.domain.objects.resources import UNSCHEDULABLE_TAINT, Pod, Toleration
 from tests.faults.helpers.drains import alert_about_pods, seconds, with_pod
 from tests.faults.helpers.renewals import renew
 from tests.faults.helpers.unhealthy_workers import Faulty

@@ -9,8 +9,8 @@ from datetime import timedelta
 
 import pytest
 
-from functions.domain.requests import ReconcileRequest
-from functions.domain.resources import InstanceState, Transition
+from functions.domain.objects.requests import ReconcileRequest
+from functions.domain.objects.resources import InstanceState, Transition
 from functions.errors import ConfigurationError, ConflictError, RegrowError, RetryableError
 from tests.faults.helpers.driving import at, one_pass, run_for, run_to_end, with_another_pass_at
 from tests.faults.helpers.leaving_workers import FIRST_LOOK, a_scale_in, assert_left

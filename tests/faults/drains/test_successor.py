@@ -5,9 +5,9 @@ from datetime import timedelta
 
 import pytest
 
-from functions.domain.requests import ReconcileRequest
-from functions.domain.resources import LAUNCH_PROCESS
-from functions.domain.stage_tags import tags_to_heal
+from functions.domain.objects.requests import ReconcileRequest
+from functions.domain.objects.resources import LAUNCH_PROCESS
+from functions.domain.policy.stage_tags import tags_to_heal
 from functions.errors import RetryableError
 from tests.faults.comparison.playing import Play
 from tests.faults.comparison.scenes import Event, Kind, Pool, Scene, Worker, Workload

@@ -7,9 +7,7 @@ from datetime import timedelta
 
 import pytest
 
-from functions.domain.drain_policy import OnDeadline, PodRule
-from functions.domain.repair_policy import REPAIR_SILENT_TAG
-from functions.domain.resources import (
+from functions.domain.objects.resources import (
     CONTROL_PLANE_LABEL,
     Condition,
     InstanceState,
@@ -17,6 +15,8 @@ from functions.domain.resources import (
     Taint,
     Toleration,
 )
+from functions.domain.policy.drain_policy import OnDeadline, PodRule
+from functions.domain.policy.repair_policy import REPAIR_SILENT_TAG
 from functions.errors import ConfigurationError
 from tests.faults.helpers.drains import alert_about_pods, seconds, with_pod
 from tests.model.builders import NOW, ONE, TARGET_GROUP, WORKERS

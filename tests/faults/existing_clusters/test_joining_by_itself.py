@@ -7,7 +7,7 @@ from datetime import timedelta
 
 import pytest
 
-from functions.domain.resources import JOINS_TAG, InstanceId, Node
+from functions.domain.objects.resources import JOINS_TAG, InstanceId, Node
 from functions.sweep.sweep import run_sweep
 from tests.faults.helpers.driving import run_for
 from tests.model.builders import ONE, SETTINGS, WORKERS

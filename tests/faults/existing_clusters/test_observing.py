@@ -7,9 +7,9 @@ from datetime import timedelta
 
 import pytest
 
-from functions.domain.join_records import JoinState
-from functions.domain.policy import Mode
-from functions.domain.resources import JOINS_TAG, MODE_TAG
+from functions.domain.objects.join_records import JoinState
+from functions.domain.objects.resources import JOINS_TAG, MODE_TAG
+from functions.domain.policy.policy import Mode
 from functions.reconcile.plan import STEP_WORDS
 from functions.settings import Settings
 from tests.faults.helpers.driving import Drive, run_for

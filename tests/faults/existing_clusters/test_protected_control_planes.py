@@ -9,7 +9,7 @@ from functools import cache, partial
 import pytest
 
 from functions.admin.incidents import incidents
-from functions.domain.resources import MODE_TAG, InstanceId, InstanceState
+from functions.domain.objects.resources import MODE_TAG, InstanceId, InstanceState
 from functions.errors import RetryableError
 from tests.faults.helpers.driving import at
 from tests.faults.helpers.protected import BOOTS_IN, HEAL, READS, SAVE, Protected, Script, installed

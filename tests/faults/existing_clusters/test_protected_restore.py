@@ -7,9 +7,9 @@ from functools import cache, partial
 
 import pytest
 
-from functions.domain.resources import InstanceId, InstanceState
-from functions.domain.restore import Obstacle, Remedy
-from functions.domain.restore_texts import ended
+from functions.domain.alerts.restore_texts import ended
+from functions.domain.etcd.restore import Obstacle, Remedy
+from functions.domain.objects.resources import InstanceId, InstanceState
 from functions.settings import Settings
 from tests.faults.helpers.driving import at
 from tests.faults.helpers.protected import (

@@ -4,9 +4,9 @@ from dataclasses import replace
 
 import pytest
 
-from functions.domain.lifecycle_hooks import LifecycleHook
-from functions.domain.renewal import Stage
-from functions.domain.resources import GROUP_TAG, Transition
+from functions.domain.objects.lifecycle_hooks import LifecycleHook
+from functions.domain.objects.resources import GROUP_TAG, Transition
+from functions.domain.policy.renewal import Stage
 from functions.errors import ConfigurationError, RefusedError
 from tests.faults.helpers.operator_actions import (
     alerts_in_status,

@@ -6,9 +6,9 @@ from collections.abc import Callable
 from dataclasses import replace
 from datetime import timedelta
 
-from functions.domain.policy import Rebalance
-from functions.domain.requests import ReconcileRequest
-from functions.domain.resources import EXCLUDED_LABEL, REGROW_ANNOTATIONS
+from functions.domain.objects.requests import ReconcileRequest
+from functions.domain.objects.resources import EXCLUDED_LABEL, REGROW_ANNOTATIONS
+from functions.domain.policy.policy import Rebalance
 from tests.faults.helpers.driving import run_for, run_to_end
 from tests.model.builders import ONE, SETTINGS, WORKERS, machine
 from tests.model.world import World

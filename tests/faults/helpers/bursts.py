@@ -13,9 +13,9 @@ from dataclasses import dataclass, field, replace
 from datetime import datetime, timedelta
 from typing import Any
 
-from functions.domain.notice import SPOT_NOTICE
-from functions.domain.requests import ReconcileRequest
-from functions.domain.resources import InstanceId, InstanceState, Pod
+from functions.domain.objects.notice import SPOT_NOTICE
+from functions.domain.objects.requests import ReconcileRequest
+from functions.domain.objects.resources import InstanceId, InstanceState, Pod
 from functions.settings import Settings
 from lab.cloud.delays import AWS
 from lab.cloud.throttling import NON_MUTATING, limit_of

@@ -8,9 +8,9 @@ from datetime import timedelta
 from functools import cache
 from threading import RLock
 
-from functions.domain.facts import FailedLaunch
-from functions.domain.requests import ReconcileRequest
-from functions.domain.resources import InstanceState
+from functions.domain.machine.facts import FailedLaunch
+from functions.domain.objects.requests import ReconcileRequest
+from functions.domain.objects.resources import InstanceState
 from tests.faults.helpers.control_planes import (
     FIRST,
     SECOND,

@@ -9,9 +9,9 @@ from typing import Any
 
 import pytest
 
-from functions.domain.requests import ReconcileRequest
-from functions.domain.resources import InstanceId, InstanceState, Pod
-from functions.domain.upkeep import YEAR
+from functions.domain.etcd.upkeep import YEAR
+from functions.domain.objects.requests import ReconcileRequest
+from functions.domain.objects.resources import InstanceId, InstanceState, Pod
 from tests.faults.helpers.driving import run_for, run_to_end
 from tests.model.builders import SETTINGS, machine
 from tests.model.etcds import address

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from dataclasses import dataclass, replace
 
-from functions.domain.node_selectors import HOSTNAME_LABEL, NodeSelector
-from functions.domain.resources import Pod
-from functions.domain.volumes import Volume
+from functions.domain.disruption.volumes import Volume
+from functions.domain.objects.node_selectors import HOSTNAME_LABEL, NodeSelector
+from functions.domain.objects.resources import Pod
 from tests.model.world import NO_NODE, World
 from tests.model.worlds import taint_control_planes
 

@@ -5,8 +5,8 @@ from __future__ import annotations
 from dataclasses import replace
 from datetime import timedelta
 
-from functions.domain.requests import ReconcileRequest
-from functions.domain.resources import InstanceState
+from functions.domain.objects.requests import ReconcileRequest
+from functions.domain.objects.resources import InstanceState
 from tests.faults.helpers.driving import run_for
 from tests.model.builders import ONE, TARGET_GROUP, TWO, WORKERS, machine
 from tests.model.world import World

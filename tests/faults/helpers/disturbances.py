@@ -6,7 +6,7 @@ from collections.abc import Callable
 from dataclasses import replace
 from datetime import datetime, timedelta
 
-from functions.domain.requests import ReconcileRequest
+from functions.domain.objects.requests import ReconcileRequest
 from functions.errors import RetryableError
 from functions.reconcile.steps.etcd import LEASE
 from tests.model.world import Call, World

@@ -5,8 +5,8 @@ from __future__ import annotations
 from dataclasses import replace
 from datetime import timedelta
 
-from functions.domain.requests import ReconcileRequest
-from functions.domain.resources import Pod
+from functions.domain.objects.requests import ReconcileRequest
+from functions.domain.objects.resources import Pod
 from tests.faults.helpers.driving import Drive
 from tests.model.builders import NOW, ONE, SETTINGS
 from tests.model.worlds import a_cluster

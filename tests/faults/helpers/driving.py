@@ -11,7 +11,7 @@ from typing import Any
 
 from functions.batch import run_batch
 from functions.control_planes.control_plane_pass import run_control_plane_pass
-from functions.domain.requests import (
+from functions.domain.objects.requests import (
     ALL_CONTROL_PLANES,
     ALL_LEASES,
     ALL_RENEWALS,
@@ -19,7 +19,7 @@ from functions.domain.requests import (
     BATCH_SIZE,
     ReconcileRequest,
 )
-from functions.domain.resources import InstanceId
+from functions.domain.objects.resources import InstanceId
 from functions.errors import RegrowError
 from functions.events.intake import enqueue_passes
 from functions.reconcile.instance_pass import run_pass

@@ -4,10 +4,10 @@ from dataclasses import replace
 from datetime import timedelta
 
 from functions.admin.commands import handle
-from functions.domain.lifecycle_hooks import LAUNCH_HOOK, TERMINATE_HOOK, LifecycleHook
-from functions.domain.policy import Mode
-from functions.domain.resources import MODE_TAG, Transition
-from functions.domain.stage_tags import tags_of, tags_to_heal
+from functions.domain.objects.lifecycle_hooks import LAUNCH_HOOK, TERMINATE_HOOK, LifecycleHook
+from functions.domain.objects.resources import MODE_TAG, Transition
+from functions.domain.policy.policy import Mode
+from functions.domain.policy.stage_tags import tags_of, tags_to_heal
 from functions.sweep.sweep import run_sweep
 from tests.model.builders import CLUSTER, SETTINGS, WORKERS
 from tests.model.fakes import desk_of, outside_of

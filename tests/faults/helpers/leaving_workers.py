@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-from functions.domain.requests import ReconcileRequest
-from functions.domain.resources import InstanceState
+from functions.domain.objects.requests import ReconcileRequest
+from functions.domain.objects.resources import InstanceState
 from tests.model.builders import ONE, TARGET_GROUP
 from tests.model.world import World
 from tests.model.worlds import a_cluster, let_go

@@ -6,8 +6,15 @@ from dataclasses import dataclass, field, replace
 from datetime import datetime, timedelta
 from itertools import count
 
-from functions.domain.resources import DRIFT, GROUP_TAG, NO_SANDBOX, Condition, InstanceId, Pod
-from functions.domain.sandboxes import FAILED, PodEvent
+from functions.domain.machine.sandboxes import FAILED, PodEvent
+from functions.domain.objects.resources import (
+    DRIFT,
+    GROUP_TAG,
+    NO_SANDBOX,
+    Condition,
+    InstanceId,
+    Pod,
+)
 from tests.faults.helpers.driving import Drive
 from tests.model.builders import NOW, ONE, SETTINGS, WORKERS
 from tests.model.world import World

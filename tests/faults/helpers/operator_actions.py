@@ -4,7 +4,7 @@ from dataclasses import replace
 from datetime import timedelta
 
 from functions.admin.commands import handle
-from functions.domain.outdated import Launch, Launches
+from functions.domain.disruption.outdated import Launch, Launches
 from tests.faults.helpers.renewals import IMAGE, NEW, OLD
 from tests.model.fakes import desk_of
 from tests.model.worlds import CONTROL_PLANES

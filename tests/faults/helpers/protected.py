@@ -11,16 +11,16 @@ from dataclasses import dataclass, field, replace
 from datetime import timedelta
 from functools import partial
 
-from functions.domain.requests import ReconcileRequest
-from functions.domain.resources import (
+from functions.domain.etcd.restore import NoRemedy, Obstacle, Stage
+from functions.domain.objects.requests import ReconcileRequest
+from functions.domain.objects.resources import (
     CONTROL_PLANE_LABEL,
     GROUP_TAG,
     JOINS_TAG,
     InstanceId,
     InstanceState,
 )
-from functions.domain.restore import NoRemedy, Obstacle, Stage
-from functions.domain.stage_tags import tags_to_heal
+from functions.domain.policy.stage_tags import tags_to_heal
 from functions.settings import Settings
 from tests.faults.helpers.driving import Drive
 from tests.faults.helpers.restores import MINUTE, Cluster

@@ -11,10 +11,9 @@ from collections.abc import Callable
 from dataclasses import dataclass, field, replace
 from datetime import datetime, timedelta
 
-from functions.domain.outdated import Launch, Launches
-from functions.domain.renewal import Renewal
-from functions.domain.requests import ReconcileRequest
-from functions.domain.resources import (
+from functions.domain.disruption.outdated import Launch, Launches
+from functions.domain.objects.requests import ReconcileRequest
+from functions.domain.objects.resources import (
     OUTDATED_TAINT,
     Group,
     InstanceId,
@@ -23,6 +22,7 @@ from functions.domain.resources import (
     TemplateVersion,
     Transition,
 )
+from functions.domain.policy.renewal import Renewal
 from functions.renewal.requests import request_renewal
 from functions.settings import Settings
 from tests.faults.helpers.driving import Drive

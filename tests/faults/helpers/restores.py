@@ -9,11 +9,11 @@ from typing import Any
 
 from functions.control_planes.restore.observe_restore import read_evidence
 from functions.control_planes.restore.restore_decision import automatic_remedy, choose_remedy
-from functions.domain.facts import Unknown
-from functions.domain.outdated import Launch, Launches
-from functions.domain.requests import ALL_CONTROL_PLANES, ReconcileRequest
-from functions.domain.resources import InstanceId, InstanceState
-from functions.domain.restore import NoRemedy, Obstacle, Remedy, RestoreRequest, Stage
+from functions.domain.disruption.outdated import Launch, Launches
+from functions.domain.etcd.restore import NoRemedy, Obstacle, Remedy, RestoreRequest, Stage
+from functions.domain.machine.facts import Unknown
+from functions.domain.objects.requests import ALL_CONTROL_PLANES, ReconcileRequest
+from functions.domain.objects.resources import InstanceId, InstanceState
 from functions.settings import Settings
 from infra.node.etcd_data.member_data import BUMP
 from tests.faults.helpers.driving import Drive

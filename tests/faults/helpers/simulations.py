@@ -13,8 +13,8 @@ from dataclasses import dataclass, field, replace
 from datetime import datetime, timedelta
 from typing import Any
 
-from functions.domain.health import LEASE_TIMEOUT
-from functions.domain.resources import Condition, InstanceId, InstanceState, Role
+from functions.domain.machine.health import LEASE_TIMEOUT
+from functions.domain.objects.resources import Condition, InstanceId, InstanceState, Role
 from tests.faults.helpers.driving import Drive
 from tests.model.builders import SETTINGS, WORKERS, machine
 from tests.model.world import World

@@ -21,8 +21,8 @@ from functools import partial
 from typing import Any
 
 from app import INTAKES_AT_ONCE
-from functions.domain.requests import BATCH_SIZE, BATCHES_AT_ONCE, ReconcileRequest
-from functions.domain.resources import InstanceId
+from functions.domain.objects.requests import BATCH_SIZE, BATCHES_AT_ONCE, ReconcileRequest
+from functions.domain.objects.resources import InstanceId
 from functions.errors import RegrowError, RetryableError
 from functions.events.intake import enqueue_passes
 from functions.reconcile.lease_check import request_lease_checks

@@ -5,8 +5,8 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Callable
 
-from functions.domain.repair_policy import RepairAction
-from functions.domain.resources import REGROW_ANNOTATIONS, InstanceId
+from functions.domain.objects.resources import REGROW_ANNOTATIONS, InstanceId
+from functions.domain.policy.repair_policy import RepairAction
 from tests.faults.helpers.control_planes import FIRST, MINUTE, SECOND, assert_whole, replacements
 from tests.faults.helpers.driving import run_for, run_to_end
 from tests.model.world import World

@@ -7,8 +7,12 @@ from collections.abc import Callable
 from dataclasses import replace
 from datetime import datetime, timedelta
 
-from functions.domain.repair_policy import REPAIR_IMPAIRED_TAG, REPAIR_SILENT_TAG, RepairAction
-from functions.domain.resources import REGROW_ANNOTATIONS, Condition, InstanceId, Pod
+from functions.domain.objects.resources import REGROW_ANNOTATIONS, Condition, InstanceId, Pod
+from functions.domain.policy.repair_policy import (
+    REPAIR_IMPAIRED_TAG,
+    REPAIR_SILENT_TAG,
+    RepairAction,
+)
 from tests.faults.helpers.driving import Drive, run_for, run_to_end
 from tests.model.builders import NOW, ONE, SETTINGS, WORKERS
 from tests.model.world import World

@@ -7,8 +7,8 @@ from collections.abc import Callable, Collection, Sequence
 from dataclasses import dataclass, field, replace
 from datetime import timedelta
 
-from functions.domain.resources import InstanceId, InstanceState, Pod
-from functions.domain.zones import ShiftKind, ZonalShift
+from functions.domain.disruption.zones import ShiftKind, ZonalShift
+from functions.domain.objects.resources import InstanceId, InstanceState, Pod
 from functions.settings import Settings
 from tests.faults.helpers.driving import Drive
 from tests.faults.helpers.operator_actions import change_group

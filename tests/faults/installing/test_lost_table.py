@@ -4,7 +4,7 @@ from dataclasses import replace
 
 import pytest
 
-from functions.domain.zones import ShiftKind, ZoneRecord
+from functions.domain.disruption.zones import ShiftKind, ZoneRecord
 from regrow.deploy.forgotten_work import forgotten_work
 from tests.faults.helpers.operator_actions import alerts_in_status, change_group
 from tests.faults.helpers.renewals import aged_cluster

@@ -6,9 +6,9 @@ from dataclasses import replace
 
 import pytest
 
-from functions.domain.facts import FailedLaunch
-from functions.domain.outdated import Launch, Launches
-from functions.domain.zones import ShiftKind
+from functions.domain.disruption.outdated import Launch, Launches
+from functions.domain.disruption.zones import ShiftKind
+from functions.domain.machine.facts import FailedLaunch
 from tests.faults.helpers.operator_actions import change_group
 from tests.faults.helpers.renewals import IMAGE, OLD
 from tests.faults.helpers.restores import ASK, MINUTE, THIRD, Cluster

@@ -4,8 +4,8 @@ from dataclasses import replace
 
 import pytest
 
-from functions.domain.resources import JOINS_TAG, Role
-from functions.domain.stage_tags import tags_to_heal
+from functions.domain.objects.resources import JOINS_TAG, Role
+from functions.domain.policy.stage_tags import tags_to_heal
 from functions.settings import Settings
 from tests.faults.helpers.driving import Drive
 from tests.faults.helpers.renewals import Renewing, minutes, outdated_cluster

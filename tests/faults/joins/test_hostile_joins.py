@@ -14,7 +14,7 @@ from typing import Any
 
 import pytest
 
-from functions.domain.resources import Role
+from functions.domain.objects.resources import Role
 from functions.errors import ConfigurationError, ConflictError, RetryableError
 from functions.join.certificate_request import CertificateRequest
 from tests.model.builders import NOW, ONE, member

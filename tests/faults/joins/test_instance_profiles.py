@@ -7,10 +7,10 @@ import pytest
 
 from functions.admin.commands import handle
 from functions.control_planes.observe_etcd import probe_without_kubernetes
-from functions.domain.join_records import Admission
-from functions.domain.requests import ALL_CONTROL_PLANES, ReconcileRequest
-from functions.domain.resources import GROUP_TAG, JOINS_TAG, MODE_TAG, InstanceState, Role
-from functions.domain.restore import NoRemedy, Remedy, Stage
+from functions.domain.etcd.restore import NoRemedy, Remedy, Stage
+from functions.domain.objects.join_records import Admission
+from functions.domain.objects.requests import ALL_CONTROL_PLANES, ReconcileRequest
+from functions.domain.objects.resources import GROUP_TAG, JOINS_TAG, MODE_TAG, InstanceState, Role
 from functions.errors import RefusedError
 from functions.settings import Settings
 from tests.faults.helpers.driving import Drive, one_pass

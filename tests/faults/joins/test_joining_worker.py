@@ -8,9 +8,9 @@ from datetime import timedelta
 
 import pytest
 
-from functions.domain.facts import FailedLaunch
-from functions.domain.requests import ReconcileRequest
-from functions.domain.resources import InstanceState, Transition
+from functions.domain.machine.facts import FailedLaunch
+from functions.domain.objects.requests import ReconcileRequest
+from functions.domain.objects.resources import InstanceState, Transition
 from functions.errors import ConfigurationError, ConflictError, RegrowError, RetryableError
 from functions.sweep.sweep import run_sweep
 from tests.faults.helpers.driving import (

@@ -13,8 +13,8 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from functions.domain.join_records import JoinState
-from functions.domain.resources import Group, Role
+from functions.domain.objects.join_records import JoinState
+from functions.domain.objects.resources import Group, Role
 from functions.errors import ConfigurationError, RetryableError
 from tests.model.builders import ONE, TWO, group, member, node, profile
 from tests.model.world import Crash

@@ -14,9 +14,9 @@ from typing import Any
 import pytest
 
 from functions.admin.commands import handle
-from functions.domain.repair_policy import RepairAction
-from functions.domain.requests import ReconcileRequest
-from functions.domain.resources import CLUSTER_TAG, ROLE_TAG, InstanceId, InstanceState, Pod
+from functions.domain.objects.requests import ReconcileRequest
+from functions.domain.objects.resources import CLUSTER_TAG, ROLE_TAG, InstanceId, InstanceState, Pod
+from functions.domain.policy.repair_policy import RepairAction
 from functions.errors import RefusedError, RetryableError
 from functions.sweep.sweep import run_sweep
 from tests.faults.helpers.driving import run_for, run_to_end

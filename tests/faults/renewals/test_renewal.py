@@ -11,14 +11,14 @@ from datetime import timedelta
 import pytest
 
 from functions.admin.commands import handle
-from functions.domain.facts import Pause, Unknown
-from functions.domain.lifecycle_hooks import TERMINATE_HOOK, LifecycleHook
-from functions.domain.outdated import Launch, Launches
-from functions.domain.policy import Mode
-from functions.domain.renewal import Stage, refresh_preferences
-from functions.domain.repair_policy import RepairAction
-from functions.domain.requests import ALL_RENEWALS, ReconcileRequest
-from functions.domain.resources import VERSION_TAG, Transition
+from functions.domain.disruption.outdated import Launch, Launches
+from functions.domain.machine.facts import Pause, Unknown
+from functions.domain.objects.lifecycle_hooks import TERMINATE_HOOK, LifecycleHook
+from functions.domain.objects.requests import ALL_RENEWALS, ReconcileRequest
+from functions.domain.objects.resources import VERSION_TAG, Transition
+from functions.domain.policy.policy import Mode
+from functions.domain.policy.renewal import Stage, refresh_preferences
+from functions.domain.policy.repair_policy import RepairAction
 from functions.errors import ConfigurationError, RetryableError
 from tests.faults.helpers.driving import one_pass
 from tests.faults.helpers.operator_actions import (

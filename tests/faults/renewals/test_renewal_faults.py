@@ -11,9 +11,9 @@ from functools import cache
 
 import pytest
 
-from functions.domain.renewal import Stage
-from functions.domain.requests import ALL_RENEWALS
-from functions.domain.resources import InstanceId
+from functions.domain.objects.requests import ALL_RENEWALS
+from functions.domain.objects.resources import InstanceId
+from functions.domain.policy.renewal import Stage
 from functions.errors import RetryableError
 from tests.faults.helpers.driving import at
 from tests.faults.helpers.renewals import NEW, Renewing, aged_cluster, minutes, outdated_cluster

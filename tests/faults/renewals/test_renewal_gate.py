@@ -6,10 +6,15 @@ from dataclasses import replace
 
 import pytest
 
-from functions.domain.node_selectors import HOSTNAME_LABEL, NAME_FIELD, NodeSelector, Requirement
-from functions.domain.renewal import Stage
-from functions.domain.resources import NO_SCALE_DOWN_ANNOTATION, Taint, Toleration
-from functions.domain.volumes import Volume
+from functions.domain.disruption.volumes import Volume
+from functions.domain.objects.node_selectors import (
+    HOSTNAME_LABEL,
+    NAME_FIELD,
+    NodeSelector,
+    Requirement,
+)
+from functions.domain.objects.resources import NO_SCALE_DOWN_ANNOTATION, Taint, Toleration
+from functions.domain.policy.renewal import Stage
 from functions.errors import RetryableError
 from regrow.texts.acting_text import terminated
 from tests.faults.helpers.databases import (

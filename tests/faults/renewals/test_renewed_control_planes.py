@@ -7,8 +7,8 @@ from itertools import pairwise
 
 import pytest
 
-from functions.domain.renewal import Stage
-from functions.domain.resources import Role
+from functions.domain.objects.resources import Role
+from functions.domain.policy.renewal import Stage
 from tests.faults.helpers.renewals import NEW, Renewing, minutes, outdated_cluster
 from tests.model.builders import WORKERS, machine
 from tests.model.upkeep import QUOTA

@@ -5,7 +5,7 @@ from datetime import timedelta
 
 import pytest
 
-from functions.domain.restore import Obstacle, RemedyKind, Stage
+from functions.domain.etcd.restore import Obstacle, RemedyKind, Stage
 from tests.faults.helpers.operator_actions import command
 from tests.faults.helpers.restores import (
     FIRST,

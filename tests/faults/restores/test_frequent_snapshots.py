@@ -6,9 +6,9 @@ from datetime import timedelta
 
 import pytest
 
-from functions.domain.requests import ReconcileRequest
-from functions.domain.resources import InstanceState
-from functions.domain.restore import Obstacle, Remedy, Stage
+from functions.domain.etcd.restore import Obstacle, Remedy, Stage
+from functions.domain.objects.requests import ReconcileRequest
+from functions.domain.objects.resources import InstanceState
 from functions.errors import PermanentError, RefusedError
 from tests.faults.helpers.operator_actions import command
 from tests.faults.helpers.restores import (

@@ -6,7 +6,7 @@ from datetime import timedelta
 
 import pytest
 
-from functions.domain.lasting_snapshots import LASTING_PREFIX, REGULAR_USED_FOR
+from functions.domain.etcd.lasting_snapshots import LASTING_PREFIX, REGULAR_USED_FOR
 from functions.errors import RetryableError
 from functions.reconcile.plan import TakeSnapshot
 from functions.reconcile.steps.etcd import take_snapshot

@@ -5,12 +5,12 @@ from datetime import timedelta
 
 import pytest
 
-from functions.domain.facts import Absent
-from functions.domain.outdated import Launch, Launches
-from functions.domain.rehearsal import Result
-from functions.domain.requests import ALL_CONTROL_PLANES, ReconcileRequest
-from functions.domain.resources import VERSION_TAG
-from functions.domain.restore import Stage
+from functions.domain.disruption.outdated import Launch, Launches
+from functions.domain.etcd.rehearsal import Result
+from functions.domain.etcd.restore import Stage
+from functions.domain.machine.facts import Absent
+from functions.domain.objects.requests import ALL_CONTROL_PLANES, ReconcileRequest
+from functions.domain.objects.resources import VERSION_TAG
 from functions.errors import ConfigurationError, RetryableError
 from regrow.texts import readiness_text, status_text
 from tests.faults.helpers.driving import at

@@ -8,10 +8,10 @@ from datetime import timedelta
 import pytest
 
 from functions.control_planes.restore.restore_workers import MOST_HISTORIES
-from functions.domain.facts import Pause
-from functions.domain.requests import ReconcileRequest
-from functions.domain.resources import InstanceId, InstanceState
-from functions.domain.restore import RemedyKind, Stage
+from functions.domain.etcd.restore import RemedyKind, Stage
+from functions.domain.machine.facts import Pause
+from functions.domain.objects.requests import ReconcileRequest
+from functions.domain.objects.resources import InstanceId, InstanceState
 from functions.errors import RetryableError
 from infra.node.etcd_data.restore_record import FREEZING, RESTORED, RESTORING, STARTING
 from tests.faults.helpers.restores import (

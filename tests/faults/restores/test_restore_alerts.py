@@ -8,9 +8,9 @@ from datetime import timedelta
 import pytest
 
 from functions.admin.commands import handle
-from functions.domain.policy import RestoreMode
-from functions.domain.requests import ReconcileRequest
-from functions.domain.resources import InstanceId, InstanceState
+from functions.domain.objects.requests import ReconcileRequest
+from functions.domain.objects.resources import InstanceId, InstanceState
+from functions.domain.policy.policy import RestoreMode
 from functions.errors import ConfigurationError, FailureKind, RetryableError
 from tests.faults.helpers.control_planes import FIRST, SECOND, THIRD, assert_whole, replacements
 from tests.faults.helpers.driving import Drive, run_for

@@ -7,8 +7,8 @@ from datetime import datetime, timedelta
 
 import pytest
 
-from functions.domain.resources import InstanceId
-from functions.domain.restore import Obstacle, Stage
+from functions.domain.etcd.restore import Obstacle, Stage
+from functions.domain.objects.resources import InstanceId
 from functions.errors import RefusedError
 from tests.faults.helpers.protected import SAVE, Protected, obstacle, restore
 from tests.faults.helpers.restores import (

@@ -6,8 +6,8 @@ from dataclasses import replace
 
 import pytest
 
-from functions.domain.resources import MODE_TAG, InstanceState
-from functions.domain.restore import Obstacle, Stage
+from functions.domain.etcd.restore import Obstacle, Stage
+from functions.domain.objects.resources import MODE_TAG, InstanceState
 from tests.faults.helpers.restores import (
     ASK,
     FIRST,

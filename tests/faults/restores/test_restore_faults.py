@@ -15,9 +15,9 @@ from functools import cache
 
 import pytest
 
-from functions.domain.requests import ALL_CONTROL_PLANES, ReconcileRequest
-from functions.domain.resources import InstanceId, InstanceState
-from functions.domain.restore import Stage
+from functions.domain.etcd.restore import Stage
+from functions.domain.objects.requests import ALL_CONTROL_PLANES, ReconcileRequest
+from functions.domain.objects.resources import InstanceId, InstanceState
 from functions.errors import RegrowError, RetryableError
 from infra.node.etcd_data.restore_record import RESTORING
 from tests.faults.helpers.driving import one_pass

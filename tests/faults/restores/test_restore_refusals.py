@@ -7,9 +7,9 @@ from datetime import timedelta
 
 import pytest
 
-from functions.domain.facts import Pause
-from functions.domain.resources import InstanceState
-from functions.domain.restore import NoRemedy, Obstacle, RemedyKind, Stage
+from functions.domain.etcd.restore import NoRemedy, Obstacle, RemedyKind, Stage
+from functions.domain.machine.facts import Pause
+from functions.domain.objects.resources import InstanceState
 from functions.errors import RetryableError
 from tests.faults.helpers.restores import (
     ASK,

@@ -7,9 +7,9 @@ from dataclasses import replace
 import pytest
 
 from functions.control_planes.restore.restore_joins import clean_up_joins
-from functions.domain.join_records import Admission, JoinState
-from functions.domain.resources import InstanceId, Role
-from functions.domain.restore import Source, Stage
+from functions.domain.etcd.restore import Source, Stage
+from functions.domain.objects.join_records import Admission, JoinState
+from functions.domain.objects.resources import InstanceId, Role
 from functions.errors import RetryableError
 from functions.reconcile.ports import JoinResult
 from tests.faults.helpers.protected import HEAL, Protected

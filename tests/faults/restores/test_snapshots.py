@@ -4,9 +4,9 @@ from datetime import timedelta
 
 import pytest
 
-from functions.domain.etcd import API_SERVER, ETCD
-from functions.domain.pause_settings import UPGRADE_PAUSE_REASON
-from functions.domain.resources import MODE_TAG
+from functions.domain.etcd.members import API_SERVER, ETCD
+from functions.domain.machine.pause_settings import UPGRADE_PAUSE_REASON
+from functions.domain.objects.resources import MODE_TAG
 from tests.faults.helpers.operator_actions import (
     alerts_in_status,
     change_group,

@@ -5,7 +5,7 @@ from __future__ import annotations
 from dataclasses import replace
 from datetime import timedelta
 
-from functions.domain.upkeep import YEAR
+from functions.domain.etcd.upkeep import YEAR
 from tests.faults.state_machine.cluster import Cluster
 
 

@@ -10,8 +10,8 @@ from collections.abc import Callable
 from dataclasses import dataclass, field, replace
 from datetime import datetime, timedelta
 
-from functions.domain.requests import ReconcileRequest
-from functions.domain.resources import Group, InstanceId, InstanceState, Transition
+from functions.domain.objects.requests import ReconcileRequest
+from functions.domain.objects.resources import Group, InstanceId, InstanceState, Transition
 from tests.faults.helpers.protected import Script
 from tests.faults.helpers.restores import MINUTE
 from tests.model.builders import machine

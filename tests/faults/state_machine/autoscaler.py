@@ -9,7 +9,7 @@ from dataclasses import replace
 from datetime import datetime, timedelta
 from typing import TYPE_CHECKING
 
-from functions.domain.resources import Group, InstanceId
+from functions.domain.objects.resources import Group, InstanceId
 from tests.faults.state_machine.workloads import ROOM, blocking_taints
 
 if TYPE_CHECKING:

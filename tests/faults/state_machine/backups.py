@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from functions.domain.facts import Absent
+from functions.domain.machine.facts import Absent
 from tests.faults.helpers.renewals import IMAGE
 from tests.faults.helpers.restores import MINUTE
 from tests.faults.state_machine import etcd_faults, people

@@ -8,11 +8,10 @@ from datetime import datetime, timedelta
 from random import Random
 from typing import Any, TypeVar
 
-from functions.domain.lifecycle_hooks import LAUNCH_HOOK, TERMINATE_HOOK, LifecycleHook
-from functions.domain.outdated import Launch, Launches
-from functions.domain.policy import Protection
-from functions.domain.repair_policy import FAST_REPLACE_TAG
-from functions.domain.resources import (
+from functions.domain.disruption.outdated import Launch, Launches
+from functions.domain.disruption.volumes import DISPOSABLE, LOCAL_VOLUMES_TAG
+from functions.domain.objects.lifecycle_hooks import LAUNCH_HOOK, TERMINATE_HOOK, LifecycleHook
+from functions.domain.objects.resources import (
     API_LOAD_BALANCER_TAG,
     MODE_TAG,
     Group,
@@ -20,8 +19,9 @@ from functions.domain.resources import (
     InstanceState,
     Transition,
 )
-from functions.domain.stage_tags import tags_to_heal
-from functions.domain.volumes import DISPOSABLE, LOCAL_VOLUMES_TAG
+from functions.domain.policy.policy import Protection
+from functions.domain.policy.repair_policy import FAST_REPLACE_TAG
+from functions.domain.policy.stage_tags import tags_to_heal
 from tests.faults.helpers.node_faults import NodeFaults
 from tests.faults.helpers.protected import Script, installed, protect
 from tests.faults.helpers.renewals import IMAGE, OLD

@@ -10,8 +10,8 @@ from dataclasses import dataclass
 from datetime import datetime, timedelta
 from typing import TYPE_CHECKING, Any
 
-from functions.domain.policy import RestoreMode
-from functions.domain.resources import InstanceId, InstanceState, Transition
+from functions.domain.objects.resources import InstanceId, InstanceState, Transition
+from functions.domain.policy.policy import RestoreMode
 from tests.faults.helpers.restores import MINUTE
 from tests.faults.state_machine.rules import require
 from tests.model.builders import NOW

@@ -9,9 +9,9 @@ from __future__ import annotations
 from datetime import datetime, timedelta
 from typing import TYPE_CHECKING
 
-from functions.domain.drain_policy import OnDeadline
-from functions.domain.resources import InstanceId, Pod
-from functions.domain.silent_hosts import MOVE_PODS_TAG
+from functions.domain.machine.silent_hosts import MOVE_PODS_TAG
+from functions.domain.objects.resources import InstanceId, Pod
+from functions.domain.policy.drain_policy import OnDeadline
 from tests.faults.helpers.restores import MINUTE
 from tests.faults.helpers.simulations import ENDS
 from tests.faults.state_machine.rules import require

@@ -5,9 +5,9 @@ from __future__ import annotations
 from dataclasses import replace
 from datetime import timedelta
 
-from functions.domain.drain_policy import OnDeadline
-from functions.domain.repair_policy import RepairAction
-from functions.domain.resources import InstanceId
+from functions.domain.objects.resources import InstanceId
+from functions.domain.policy.drain_policy import OnDeadline
+from functions.domain.policy.repair_policy import RepairAction
 from tests.faults.helpers.restores import MINUTE
 from tests.faults.state_machine import people, surroundings, switch_rules
 from tests.faults.state_machine.cluster import Cluster

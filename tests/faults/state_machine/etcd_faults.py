@@ -5,7 +5,7 @@ from __future__ import annotations
 from dataclasses import replace
 from datetime import timedelta
 
-from functions.domain.resources import GROUP_TAG, InstanceState
+from functions.domain.objects.resources import GROUP_TAG, InstanceState
 from infra.node.etcd_data.restore_record import WHEN_DONE
 from tests.faults.state_machine.cluster import Cluster
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 from dataclasses import dataclass, field, replace
 from datetime import datetime, timedelta
 
-from functions.domain.resources import InstanceId, InstanceState, Taint
+from functions.domain.objects.resources import InstanceId, InstanceState, Taint
 from tests.faults.helpers.restores import MINUTE
 from tests.model.world import World
 

@@ -4,10 +4,10 @@ from __future__ import annotations
 
 from dataclasses import replace
 
-from functions.domain.notice import Notice
-from functions.domain.repair_policy import RepairAction
-from functions.domain.requests import ReconcileRequest
-from functions.domain.resources import InstanceId, InstanceState, Role
+from functions.domain.objects.notice import Notice
+from functions.domain.objects.requests import ReconcileRequest
+from functions.domain.objects.resources import InstanceId, InstanceState, Role
+from functions.domain.policy.repair_policy import RepairAction
 from tests.faults.helpers.restores import MINUTE
 from tests.faults.state_machine.cluster import Cluster
 from tests.faults.state_machine.rules import STRANGERS

@@ -10,8 +10,8 @@ from collections.abc import Iterator
 from datetime import datetime, timedelta
 from typing import TYPE_CHECKING, NamedTuple
 
-from functions.domain.resources import Group, GroupInstance, InstanceId, Node, Transition
-from functions.domain.zones import ShiftKind
+from functions.domain.disruption.zones import ShiftKind
+from functions.domain.objects.resources import Group, GroupInstance, InstanceId, Node, Transition
 from tests.faults.helpers.restores import MINUTE
 from tests.faults.state_machine.hosts import DRIVER_TAINT
 from tests.faults.state_machine.pools import LASTING_TAINTS

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from functions.domain.urgency import INCIDENTS, PAGES_AFTER, incident_of
+from functions.domain.alerts.urgency import INCIDENTS, PAGES_AFTER, incident_of
 from tests.faults.helpers.restores import MINUTE
 from tests.faults.state_machine.rules import require
 

@@ -7,8 +7,8 @@ from datetime import timedelta
 from typing import Any
 
 from functions.admin.commands import handle
-from functions.domain.outdated import Launch, Launches
-from functions.domain.resources import InstanceId
+from functions.domain.disruption.outdated import Launch, Launches
+from functions.domain.objects.resources import InstanceId
 from functions.errors import RegrowError
 from infra.node.etcd_data.restore_record import RESTORED, RESTORING
 from tests.faults.helpers.renewals import IMAGE, OLD

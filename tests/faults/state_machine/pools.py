@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from dataclasses import replace
 
-from functions.domain.resources import CONTROL_PLANE_LABEL, Taint
+from functions.domain.objects.resources import CONTROL_PLANE_LABEL, Taint
 from tests.model.world import World
 
 ZONE_LABEL = "topology.kubernetes.io/zone"

@@ -5,8 +5,8 @@ from __future__ import annotations
 from dataclasses import replace
 from datetime import timedelta
 
-from functions.domain.pod_marks import MARKS_ANNOTATION
-from functions.domain.resources import InstanceId, InstanceState, Transition
+from functions.domain.machine.pod_marks import MARKS_ANNOTATION
+from functions.domain.objects.resources import InstanceId, InstanceState, Transition
 from infra.node.etcd_data.restore_record import STARTING, Request
 from tests.faults.helpers.restores import MINUTE
 from tests.faults.state_machine import (

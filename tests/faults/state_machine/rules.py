@@ -10,10 +10,10 @@ from collections.abc import Iterator
 from datetime import datetime, timedelta
 from typing import TYPE_CHECKING
 
-from functions.domain.alerts import Severity
-from functions.domain.facts import Phase
-from functions.domain.renewal import Stage
-from functions.domain.resources import InstanceId, Role
+from functions.domain.alerts.messages import Severity
+from functions.domain.machine.facts import Phase
+from functions.domain.objects.resources import InstanceId, Role
+from functions.domain.policy.renewal import Stage
 from tests.faults.helpers.simulations import ENDS
 from tests.model.builders import machine
 from tests.model.worlds import CONTROL_PLANES

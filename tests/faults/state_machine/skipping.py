@@ -10,7 +10,7 @@ from collections.abc import Callable, Collection
 from dataclasses import dataclass, field, replace
 from datetime import datetime, timedelta
 
-from functions.domain.join_records import Admission
+from functions.domain.objects.join_records import Admission
 from tests.faults.helpers.driving import Drive
 from tests.faults.helpers.restores import MINUTE
 from tests.faults.state_machine.auto_scaling import Hold

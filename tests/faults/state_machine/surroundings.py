@@ -9,7 +9,7 @@ from __future__ import annotations
 from dataclasses import replace
 from datetime import timedelta
 
-from functions.domain.resources import InstanceId
+from functions.domain.objects.resources import InstanceId
 from tests.faults.helpers.restores import MINUTE
 from tests.faults.state_machine.cluster import Cluster
 

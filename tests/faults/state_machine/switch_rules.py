@@ -8,8 +8,8 @@ from __future__ import annotations
 from collections.abc import Callable
 from dataclasses import dataclass, replace
 
-from functions.domain.repair_policy import FAST_REPLACE_TAG, REPAIR_FLAPPING_TAG
-from functions.domain.silent_hosts import MOVE_PODS_TAG
+from functions.domain.machine.silent_hosts import MOVE_PODS_TAG
+from functions.domain.policy.repair_policy import FAST_REPLACE_TAG, REPAIR_FLAPPING_TAG
 from tests.faults.helpers.node_faults import RULES
 from tests.faults.state_machine.cluster import Cluster
 from tests.faults.state_machine.hosts import DRIVER_TAINT

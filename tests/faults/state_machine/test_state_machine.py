@@ -6,7 +6,7 @@ from random import Random
 
 import pytest
 
-from functions.domain.drain_policy import DrainPolicy, OnDeadline
+from functions.domain.policy.drain_policy import DrainPolicy, OnDeadline
 from tests.faults.state_machine import surroundings, switch_rules
 from tests.faults.state_machine.cluster import Cluster
 from tests.faults.state_machine.rules import BrokenRule

@@ -11,7 +11,7 @@ from collections.abc import Collection
 from datetime import datetime
 from typing import TYPE_CHECKING
 
-from functions.domain.resources import InstanceId, Node
+from functions.domain.objects.resources import InstanceId, Node
 from tests.faults.helpers.renewals import refresh_workers
 from tests.faults.helpers.restores import MINUTE
 from tests.faults.helpers.simulations import ENDS

@@ -11,10 +11,17 @@ from dataclasses import dataclass, field, replace
 from datetime import datetime
 from itertools import count
 
-from functions.domain.leases import DEFAULT_TOLERATION
-from functions.domain.node_selectors import NodeSelector
-from functions.domain.resources import InstanceId, InstanceState, Node, Pod, Taint, Toleration
-from functions.domain.volumes import Volume
+from functions.domain.disruption.volumes import Volume
+from functions.domain.objects.leases import DEFAULT_TOLERATION
+from functions.domain.objects.node_selectors import NodeSelector
+from functions.domain.objects.resources import (
+    InstanceId,
+    InstanceState,
+    Node,
+    Pod,
+    Taint,
+    Toleration,
+)
 from tests.faults.state_machine.pools import DISK_LABEL, POOL_LABELS, POOL_TAINT, ZONE_LABEL
 from tests.model.builders import NOW
 from tests.model.world import NO_NODE, World

@@ -5,7 +5,7 @@ from __future__ import annotations
 from contextlib import suppress
 from datetime import timedelta
 
-from functions.domain.zones import ShiftKind
+from functions.domain.disruption.zones import ShiftKind
 from functions.errors import RetryableError
 from tests.faults.helpers.simulations import ZONES
 from tests.faults.helpers.zones import end_shifts_of_others, shift_of_another

@@ -4,7 +4,7 @@ from dataclasses import replace
 
 import pytest
 
-from functions.domain.repair_policy import FAST_REPLACE_TAG
+from functions.domain.policy.repair_policy import FAST_REPLACE_TAG
 from functions.errors import RetryableError
 from tests.faults.helpers.unhealthy_workers import MINUTE, SECOND, WEB, cut_off, rungs, started
 from tests.faults.helpers.zones import A, ZonalCluster

@@ -7,8 +7,8 @@ from datetime import timedelta
 
 import pytest
 
-from functions.domain.requests import ReconcileRequest
-from functions.domain.resources import InstanceState, instance_of_provider_id
+from functions.domain.objects.requests import ReconcileRequest
+from functions.domain.objects.resources import InstanceState, instance_of_provider_id
 from functions.errors import ConfigurationError
 from regrow.existing.stopping import restore_all_nodes
 from tests.faults.helpers.driving import Drive, one_pass, run_for

@@ -10,9 +10,9 @@ import pytest
 from hypothesis import HealthCheck, given, settings
 from hypothesis import strategies as st
 
-from functions.domain.facts import Absent
-from functions.domain.requests import ReconcileRequest
-from functions.domain.resources import InstanceId, InstanceState
+from functions.domain.machine.facts import Absent
+from functions.domain.objects.requests import ReconcileRequest
+from functions.domain.objects.resources import InstanceId, InstanceState
 from functions.errors import ConfigurationError, ConflictError, RegrowError, RetryableError
 from tests.faults.helpers.dead_workers import (
     FIRST_LOOK,

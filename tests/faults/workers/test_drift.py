@@ -7,8 +7,8 @@ from datetime import timedelta
 
 import pytest
 
-from functions.domain.facts import Pause
-from functions.domain.resources import DRIFT, Condition, InstanceId
+from functions.domain.machine.facts import Pause
+from functions.domain.objects.resources import DRIFT, Condition, InstanceId
 from tests.faults.helpers.node_faults import FORWARDING, MINUTE, OF_INIT, OF_MANUAL, RULES, Scene
 from tests.faults.helpers.renewals import outdated_cluster
 from tests.model.builders import NOW, ONE, WORKERS, machine

@@ -6,13 +6,13 @@ from dataclasses import replace
 
 import pytest
 
-from functions.domain.repair_policy import (
+from functions.domain.policy.repair_policy import (
     FAST_REPLACE_TAG,
     IMPAIRED_AFTER_TAG,
     REPAIR_IMPAIRED_TAG,
     RepairPolicy,
 )
-from functions.domain.stage_tags import tags_to_heal
+from functions.domain.policy.stage_tags import tags_to_heal
 from functions.errors import ConfigurationError, RetryableError
 from tests.faults.helpers.driving import at
 from tests.faults.helpers.unhealthy_workers import MINUTE, SECOND, cut_off, started

@@ -7,15 +7,15 @@ from dataclasses import replace
 import pytest
 
 from functions.clients.table.items import repair_record_attributes, repair_record_of, without_none
-from functions.domain.outdated import Launch, Launches
-from functions.domain.repair_policy import (
+from functions.domain.disruption.outdated import Launch, Launches
+from functions.domain.objects.resources import Condition, Pod
+from functions.domain.policy.repair_policy import (
     REPAIR_FLAPPING_TAG,
     REPAIR_SILENT_TAG,
     Flapping,
     RepairRecord,
 )
-from functions.domain.resources import Condition, Pod
-from functions.domain.stage_tags import tags_to_heal
+from functions.domain.policy.stage_tags import tags_to_heal
 from tests.faults.helpers.driving import Drive
 from tests.faults.helpers.renewals import IMAGE, OLD
 from tests.faults.helpers.restores import OF_INIT, settings_with

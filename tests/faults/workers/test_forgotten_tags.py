@@ -9,7 +9,7 @@ from datetime import timedelta
 
 import pytest
 
-from functions.domain.resources import CLUSTER_TAG, ROLE_TAG, STANDALONE, InstanceId
+from functions.domain.objects.resources import CLUSTER_TAG, ROLE_TAG, STANDALONE, InstanceId
 from tests.faults.helpers.control_planes import (
     a_death,
     dies_on_its_way,

@@ -5,12 +5,12 @@ from datetime import timedelta
 
 import pytest
 
-from functions.domain.etcd import ETCD, StaticPod
-from functions.domain.facts import Absent
-from functions.domain.node_selectors import HOSTNAME_LABEL, NodeSelector, Requirement
-from functions.domain.resources import CONTROL_PLANE_LABEL, JOINS_TAG
-from functions.domain.volumes import Volume
-from functions.domain.workloads import Workloads
+from functions.domain.disruption.volumes import Volume
+from functions.domain.disruption.workloads import Workloads
+from functions.domain.etcd.members import ETCD, StaticPod
+from functions.domain.machine.facts import Absent
+from functions.domain.objects.node_selectors import HOSTNAME_LABEL, NodeSelector, Requirement
+from functions.domain.objects.resources import CONTROL_PLANE_LABEL, JOINS_TAG
 from functions.reconcile.cluster_snapshot import read_cluster
 from functions.reconcile.observe import read_facts
 from tests.faults.helpers.control_planes import FIRST, SECOND, a_death

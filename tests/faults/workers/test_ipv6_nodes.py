@@ -9,8 +9,8 @@ from typing import Any
 import pytest
 
 from functions.clients.ec2 import Ec2Client
-from functions.domain.assess import VerdictKind, assess
-from functions.domain.facts import Absent
+from functions.domain.machine.assess import VerdictKind, assess
+from functions.domain.machine.facts import Absent
 from functions.reconcile.observe import read_facts
 from tests.faults.helpers.driving import run_for
 from tests.model.builders import CLUSTER, NOW, ONE, facts, instance, machine, node

@@ -8,8 +8,8 @@ from threading import Event
 
 import pytest
 
-from functions.domain.machine_evidence import Occasion
-from functions.domain.requests import ReconcileRequest
+from functions.domain.machine.machine_evidence import Occasion
+from functions.domain.objects.requests import ReconcileRequest
 from functions.errors import ConfigurationError, RetryableError
 from functions.reconcile.decision import decide
 from functions.reconcile.steps.evidence import EvidenceSaver

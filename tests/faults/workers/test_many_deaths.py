@@ -7,8 +7,8 @@ from datetime import timedelta
 
 import pytest
 
-from functions.domain.requests import ReconcileRequest
-from functions.domain.resources import InstanceState
+from functions.domain.objects.requests import ReconcileRequest
+from functions.domain.objects.resources import InstanceState
 from functions.errors import RetryableError
 from functions.reconcile.notify import MAX_SINGLE_ALERTS
 from functions.settings import AlertLevel, Settings

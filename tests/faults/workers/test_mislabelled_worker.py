@@ -11,8 +11,8 @@ from datetime import timedelta
 
 import pytest
 
-from functions.domain.requests import ReconcileRequest
-from functions.domain.resources import CONTROL_PLANE_LABEL, InstanceId
+from functions.domain.objects.requests import ReconcileRequest
+from functions.domain.objects.resources import CONTROL_PLANE_LABEL, InstanceId
 from tests.faults.helpers.driving import run_for
 from tests.model.builders import ONE, TWO, machine
 from tests.model.world import World

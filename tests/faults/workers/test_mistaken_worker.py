@@ -11,8 +11,8 @@ from datetime import timedelta
 
 import pytest
 
-from functions.domain.requests import ReconcileRequest
-from functions.domain.resources import InstanceState, Node
+from functions.domain.objects.requests import ReconcileRequest
+from functions.domain.objects.resources import InstanceState, Node
 from tests.faults.helpers.driving import run_for
 from tests.model.builders import NOW, ONE, TWO, WORKERS, machine, node, record
 from tests.model.world import World

@@ -7,10 +7,10 @@ from datetime import timedelta
 
 import pytest
 
-from functions.domain.policy import Mode
-from functions.domain.repair_policy import CONDITIONS_TAG
-from functions.domain.resources import NO_SANDBOX, Pod
-from functions.domain.sandboxes import NO_ADDRESSES, PodEvent
+from functions.domain.machine.sandboxes import NO_ADDRESSES, PodEvent
+from functions.domain.objects.resources import NO_SANDBOX, Pod
+from functions.domain.policy.policy import Mode
+from functions.domain.policy.repair_policy import CONDITIONS_TAG
 from functions.errors import RetryableError
 from tests.faults.helpers.driving import at
 from tests.faults.helpers.node_faults import BROKEN_PLUGIN, MINUTE, OF_INIT, RULES, Scene

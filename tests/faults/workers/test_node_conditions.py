@@ -7,9 +7,9 @@ from datetime import timedelta
 
 import pytest
 
-from functions.domain.drain_policy import OnDeadline
-from functions.domain.repair_policy import CONDITIONS_TAG, REPAIR_SILENT_TAG
-from functions.domain.resources import Pod
+from functions.domain.objects.resources import Pod
+from functions.domain.policy.drain_policy import OnDeadline
+from functions.domain.policy.repair_policy import CONDITIONS_TAG, REPAIR_SILENT_TAG
 from functions.errors import RetryableError
 from tests.faults.helpers.driving import at
 from tests.faults.helpers.unhealthy_workers import AT_ONCE, GPU, Faulty

@@ -10,7 +10,7 @@ from datetime import timedelta
 
 import pytest
 
-from functions.domain.resources import PAUSE_ANNOTATION, PAUSE_TAG
+from functions.domain.objects.resources import PAUSE_ANNOTATION, PAUSE_TAG
 from tests.faults.helpers.driving import run_for
 from tests.model.builders import NOW, ONE, TWO, WORKERS
 from tests.model.world import World

@@ -5,8 +5,8 @@ from datetime import timedelta
 
 import pytest
 
-from functions.domain.facts import Pause
-from functions.domain.pause_settings import UPGRADE_PAUSE_REASON
+from functions.domain.machine.facts import Pause
+from functions.domain.machine.pause_settings import UPGRADE_PAUSE_REASON
 from functions.errors import ConfigurationError
 from tests.faults.helpers.driving import Drive, run_for
 from tests.model.builders import CLUSTER, NOW, ONE, SETTINGS, THREE, TWO, machine

@@ -7,7 +7,7 @@ from datetime import timedelta
 
 import pytest
 
-from functions.domain.resources import UNSCHEDULABLE_TAINT, Condition, Taint
+from functions.domain.objects.resources import UNSCHEDULABLE_TAINT, Condition, Taint
 from tests.faults.helpers.driving import run_for
 from tests.model.builders import NOW, ONE, WORKERS, machine
 from tests.model.worlds import a_cluster, launch

@@ -7,10 +7,10 @@ import pytest
 
 from functions.admin.commands import handle
 from functions.admin.incidents import incidents
-from functions.domain.pod_marks import MARKS_ANNOTATION, PodMarks
-from functions.domain.requests import ReconcileRequest
-from functions.domain.resources import MODE_TAG, Pod, Toleration
-from functions.domain.silent_hosts import MOVE_PODS_TAG
+from functions.domain.machine.pod_marks import MARKS_ANNOTATION, PodMarks
+from functions.domain.machine.silent_hosts import MOVE_PODS_TAG
+from functions.domain.objects.requests import ReconcileRequest
+from functions.domain.objects.resources import MODE_TAG, Pod, Toleration
 from functions.errors import FailureKind, RetryableError
 from functions.reconcile.decision import decide
 from functions.reconcile.plan import MarkPods, MovePods, Requeue

@@ -4,7 +4,7 @@ from dataclasses import replace
 
 import pytest
 
-from functions.domain.repair_policy import RepairAction
+from functions.domain.policy.repair_policy import RepairAction
 from functions.errors import RetryableError
 from functions.settings import Settings
 from tests.faults.helpers.databases import add_local_pod, alert

@@ -6,11 +6,15 @@ from dataclasses import replace
 
 import pytest
 
-from functions.domain.facts import Absent
-from functions.domain.outdated import Launch, Launches
-from functions.domain.repair_policy import REPAIR_IMPAIRED_TAG, REPAIR_SILENT_TAG, RepairAction
-from functions.domain.resources import NO_SCALE_DOWN_ANNOTATION, Taint
-from functions.domain.volumes import LOCAL_VOLUMES_TAG
+from functions.domain.disruption.outdated import Launch, Launches
+from functions.domain.disruption.volumes import LOCAL_VOLUMES_TAG
+from functions.domain.machine.facts import Absent
+from functions.domain.objects.resources import NO_SCALE_DOWN_ANNOTATION, Taint
+from functions.domain.policy.repair_policy import (
+    REPAIR_IMPAIRED_TAG,
+    REPAIR_SILENT_TAG,
+    RepairAction,
+)
 from functions.errors import RetryableError
 from tests.faults.helpers.databases import (
     NODE_LABEL,

@@ -4,9 +4,9 @@ from dataclasses import replace
 
 import pytest
 
-from functions.domain.requests import ALL_CONTROL_PLANES, ReconcileRequest
-from functions.domain.resources import InstanceState
-from functions.domain.restore import Obstacle, Stage
+from functions.domain.etcd.restore import Obstacle, Stage
+from functions.domain.objects.requests import ALL_CONTROL_PLANES, ReconcileRequest
+from functions.domain.objects.resources import InstanceState
 from functions.errors import RetryableError
 from tests.faults.helpers.control_planes import FIRST, SECOND, THIRD, a_plane, member_of
 from tests.faults.helpers.driving import one_pass

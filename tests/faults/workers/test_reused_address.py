@@ -7,10 +7,10 @@ from datetime import timedelta
 
 import pytest
 
-from functions.domain.facts import InstanceRecord
-from functions.domain.health import LEASE_TIMEOUT
-from functions.domain.requests import ReconcileRequest
-from functions.domain.resources import JOINS_TAG, Condition, InstanceId, InstanceState, Role
+from functions.domain.machine.facts import InstanceRecord
+from functions.domain.machine.health import LEASE_TIMEOUT
+from functions.domain.objects.requests import ReconcileRequest
+from functions.domain.objects.resources import JOINS_TAG, Condition, InstanceId, InstanceState, Role
 from functions.errors import RetryableError
 from tests.faults.helpers.driving import Drive, run_for
 from tests.faults.helpers.reused_address import keeping

@@ -8,10 +8,10 @@ from datetime import timedelta
 import pytest
 
 from functions.admin.commands import handle
-from functions.domain.assess import find_conflict
-from functions.domain.facts import Absent
-from functions.domain.node_matching import match_nodes
-from functions.domain.resources import CONTROL_PLANE_LABEL, JOINS_TAG, InstanceState
+from functions.domain.machine.assess import find_conflict
+from functions.domain.machine.facts import Absent
+from functions.domain.machine.node_matching import match_nodes
+from functions.domain.objects.resources import CONTROL_PLANE_LABEL, JOINS_TAG, InstanceState
 from functions.reconcile.cluster_snapshot import read_cluster
 from functions.reconcile.observe import read_facts
 from regrow.texts.machine_text import explanation

@@ -6,11 +6,11 @@ from dataclasses import replace
 
 import pytest
 
-from functions.domain.leases import unreachable_key
-from functions.domain.policy import Mode
-from functions.domain.requests import ReconcileRequest
-from functions.domain.resources import MODE_TAG, REGROW_ANNOTATIONS, Toleration
-from functions.domain.silent_hosts import MOVE_PODS_TAG
+from functions.domain.machine.silent_hosts import MOVE_PODS_TAG
+from functions.domain.objects.leases import unreachable_key
+from functions.domain.objects.requests import ReconcileRequest
+from functions.domain.objects.resources import MODE_TAG, REGROW_ANNOTATIONS, Toleration
+from functions.domain.policy.policy import Mode
 from functions.errors import ConfigurationError, RetryableError
 from functions.reconcile.decision import decide
 from tests.faults.helpers.driving import at, one_pass

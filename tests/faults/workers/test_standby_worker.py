@@ -11,8 +11,8 @@ from datetime import timedelta
 import boto3
 import pytest
 
-from functions.domain.requests import ReconcileRequest
-from functions.domain.resources import (
+from functions.domain.objects.requests import ReconcileRequest
+from functions.domain.objects.resources import (
     CLUSTER_TAG,
     EXCLUDED_LABEL,
     REGROW_ANNOTATIONS,

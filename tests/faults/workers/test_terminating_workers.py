@@ -6,8 +6,8 @@ from dataclasses import replace
 
 import pytest
 
-from functions.domain.renewal import Stage
-from functions.domain.resources import NO_SCALE_DOWN_ANNOTATION, Taint
+from functions.domain.objects.resources import NO_SCALE_DOWN_ANNOTATION, Taint
+from functions.domain.policy.renewal import Stage
 from regrow.texts.acting_text import terminated
 from tests.faults.helpers.operator_actions import change_group, command
 from tests.faults.helpers.renewals import minutes, outdated_cluster, with_held_worker

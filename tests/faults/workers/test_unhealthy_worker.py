@@ -14,16 +14,16 @@ import pytest
 from hypothesis import HealthCheck, given, settings
 from hypothesis import strategies as st
 
-from functions.domain.circuit_breaker import LEASES_SCOPE
-from functions.domain.repair_policy import (
+from functions.domain.objects.requests import ReconcileRequest
+from functions.domain.objects.resources import Condition
+from functions.domain.policy.circuit_breaker import LEASES_SCOPE
+from functions.domain.policy.repair_policy import (
     CONDITIONS_TAG,
     REPAIR_SILENT_TAG,
     RepairAction,
     RepairAttempt,
     RepairRecord,
 )
-from functions.domain.requests import ReconcileRequest
-from functions.domain.resources import Condition
 from functions.errors import ConfigurationError, ConflictError, RegrowError, RetryableError
 from functions.sweep.sweep import run_sweep
 from tests.faults.helpers.driving import Drive, at, one_pass, run_for, run_to_end

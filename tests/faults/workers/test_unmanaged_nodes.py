@@ -4,9 +4,9 @@ from datetime import timedelta
 
 import pytest
 
-from functions.domain.notice import ScheduledEvent
-from functions.domain.resources import CONTROL_PLANE_LABEL, Taint
-from functions.domain.zones import ShiftKind
+from functions.domain.disruption.zones import ShiftKind
+from functions.domain.objects.notice import ScheduledEvent
+from functions.domain.objects.resources import CONTROL_PLANE_LABEL, Taint
 from tests.faults.helpers.driving import run_for
 from tests.faults.helpers.zones import A, B, ZonalCluster, shift_of_another
 from tests.model.builders import ONE, WORKERS, instance, machine, node

@@ -6,11 +6,11 @@ from dataclasses import replace
 
 import pytest
 
-from functions.domain.facts import Pause
-from functions.domain.policy import Mode
-from functions.domain.repair_policy import RepairAction
-from functions.domain.resources import MODE_TAG
-from functions.domain.standalone import REBOOT_TAG
+from functions.domain.disruption.standalone import REBOOT_TAG
+from functions.domain.machine.facts import Pause
+from functions.domain.objects.resources import MODE_TAG
+from functions.domain.policy.policy import Mode
+from functions.domain.policy.repair_policy import RepairAction
 from tests.faults.helpers.node_faults import MINUTE, Scene, detach
 from tests.faults.helpers.unhealthy_workers import flap, not_ready
 from tests.model.builders import NOW, ONE, SETTINGS, machine

@@ -4,7 +4,7 @@ from dataclasses import replace
 
 import pytest
 
-from functions.domain.resources import Condition
+from functions.domain.objects.resources import Condition
 from tests.faults.helpers.driving import Drive
 from tests.faults.helpers.unhealthy_workers import GPU, MINUTE, NO_REPAIR, SECOND, a_pool, rungs
 from tests.model.builders import ONE, SETTINGS, WORKERS

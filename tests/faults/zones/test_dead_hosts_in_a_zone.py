@@ -7,8 +7,8 @@ from datetime import timedelta
 
 import pytest
 
-from functions.domain.repair_policy import REPAIR_IMPAIRED_TAG, REPAIR_SILENT_TAG
-from functions.domain.resources import API_LOAD_BALANCER_TAG
+from functions.domain.objects.resources import API_LOAD_BALANCER_TAG
+from functions.domain.policy.repair_policy import REPAIR_IMPAIRED_TAG, REPAIR_SILENT_TAG
 from functions.errors import RetryableError
 from tests.faults.helpers.operator_actions import change_group, come_back_after
 from tests.faults.helpers.restores import MINUTE

@@ -7,7 +7,7 @@ from functools import partial
 
 import pytest
 
-from functions.domain.resources import Taint
+from functions.domain.objects.resources import Taint
 from functions.errors import RetryableError
 from tests.faults.helpers.operator_actions import alerts_in_status, change_group, come_back_after
 from tests.faults.helpers.restores import MINUTE

@@ -6,7 +6,7 @@ from dataclasses import replace
 
 import pytest
 
-from functions.domain.resources import Condition
+from functions.domain.objects.resources import Condition
 from tests.faults.helpers.operator_actions import come_back_after
 from tests.faults.helpers.restores import MINUTE
 from tests.faults.helpers.zones import A, ZonalCluster, replaced_elsewhere, zone_returns

@@ -7,9 +7,9 @@ from datetime import timedelta
 
 import pytest
 
-from functions.domain.outdated import Launch, Launches
-from functions.domain.resources import MODE_TAG, InstanceState
-from functions.domain.zones import ShiftKind
+from functions.domain.disruption.outdated import Launch, Launches
+from functions.domain.disruption.zones import ShiftKind
+from functions.domain.objects.resources import MODE_TAG, InstanceState
 from functions.errors import RetryableError
 from regrow.texts.status_text import summary
 from regrow.texts.timeline import timeline

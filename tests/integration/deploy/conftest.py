@@ -12,7 +12,7 @@ from typing import Any
 import boto3
 import pytest
 
-from functions.domain.resources import VERSION_TAG
+from functions.domain.objects.resources import VERSION_TAG
 from lab.cloud.balancing import balancer_api
 from lab.cloud.balancing.balancer import Balancer
 from lab.cloud.server import Cloud

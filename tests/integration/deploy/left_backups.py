@@ -8,7 +8,7 @@ from dataclasses import replace
 from datetime import datetime
 from typing import Any
 
-from functions.domain.snapshots import snapshot_key
+from functions.domain.etcd.snapshots import snapshot_key
 from infra.node.etcd_data.backups import PAIRS, Description
 from regrow.aws import names, template_files
 from regrow.aws.backups import HAS_KEY, authorities_path, key_alias

@@ -8,7 +8,7 @@ from pathlib import Path
 import boto3
 import pytest
 
-from functions.domain.policy import Mode, Protection
+from functions.domain.policy.policy import Mode, Protection
 from lab.releases import RELEASED
 from regrow.basics.errors import DeploymentError
 from regrow.deploy.function_configuration import Configuration

@@ -9,7 +9,7 @@ import pytest
 from botocore.exceptions import ClientError
 
 from functions.clients.autoscaling import AutoScalingClient
-from functions.domain.resources import InstanceId, Transition
+from functions.domain.objects.resources import InstanceId, Transition
 from regrow.aws.emptying import release_machines
 from regrow.aws.instance_types import refuse_unfit_types
 from regrow.aws.lookups import if_allowed

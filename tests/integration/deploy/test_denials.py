@@ -21,9 +21,9 @@ import boto3
 import pytest
 
 from functions.clients.autoscaling import AutoScalingClient
-from functions.domain.lifecycle_hooks import LAUNCH_HOOK, TERMINATE_HOOK
-from functions.domain.repair_policy import repair_policy_of
-from functions.domain.resources import Role
+from functions.domain.objects.lifecycle_hooks import LAUNCH_HOOK, TERMINATE_HOOK
+from functions.domain.objects.resources import Role
+from functions.domain.policy.repair_policy import repair_policy_of
 from functions.settings import Settings
 from lab.cloud.access.calls import Call
 from regrow.aws.kms_keys import stored_secrets

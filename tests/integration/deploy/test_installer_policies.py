@@ -13,7 +13,7 @@ import pytest
 from botocore.exceptions import ClientError
 from moto.ec2.models import ec2_backends
 
-from functions.domain.resources import InstanceId
+from functions.domain.objects.resources import InstanceId
 from lab.cloud.extension import ACCOUNT, REGION
 from regrow.aws.account_rules import AccountRules
 from regrow.aws.lookups import is_denied

@@ -2,7 +2,7 @@
 
 import pytest
 
-from functions.domain.resources import CLUSTER_TAG
+from functions.domain.objects.resources import CLUSTER_TAG
 from regrow.aws import image_features
 from regrow.basics.errors import DeploymentError
 from regrow.basics.version import VERSION_VARIABLE, version_of

@@ -3,7 +3,7 @@
 import subprocess
 import sys
 
-from functions.domain.resources import VERSION_TAG
+from functions.domain.objects.resources import VERSION_TAG
 from lab.building.checkouts import checkout_of
 from lab.releases import RELEASED
 from regrow.aws.image_features import TAGS

@@ -196,7 +196,10 @@ def test_the_real_package_reads_a_window_on_a_system_without_time_zones(tmp_path
     project = Project(tmp_path, "drill")
     write_project(CHECKOUT, project)
     package = build_package(project, cache(), lambda _: None)
-    program = "from functions.domain.renewal_window import *; print(parse_window('Sun asia/tokyo'))"
+    program = (
+        "from functions.domain.policy.renewal_window import *\n"
+        "print(parse_window('Sun asia/tokyo'))"
+    )
     only_the_package = {"PYTHONPATH": str(package.path), "PYTHONTZPATH": ""}
     printed = subprocess.check_output(
         [sys.executable, "-S", "-P", "-c", program], env=only_the_package, text=True

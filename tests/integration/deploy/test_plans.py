@@ -16,7 +16,7 @@ import boto3
 import pytest
 
 from functions.clients.autoscaling import AutoScalingClient
-from functions.domain.resources import VERSION_TAG
+from functions.domain.objects.resources import VERSION_TAG
 from regrow.aws import image_features
 from regrow.aws.stack import tag_list
 from regrow.aws.template_files import INFRA

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from functions.domain.resources import CLUSTER_TAG, ROLE_TAG
+from functions.domain.objects.resources import CLUSTER_TAG, ROLE_TAG
 from regrow.aws.az_rebalance import rebalancing_changes
 from regrow.basics.changes import Plan
 from tests.integration.deploy.conftest import Site

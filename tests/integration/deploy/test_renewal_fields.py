@@ -7,8 +7,8 @@ from typing import Any
 import pytest
 
 from functions.clients.autoscaling import AutoScalingClient
-from functions.domain.renewal_tags import EXAMPLES, MAX_AGE_TAG, PERCENT_TAG, WINDOW_TAG
-from functions.domain.volumes import LOCAL_VOLUMES_TAG
+from functions.domain.disruption.volumes import LOCAL_VOLUMES_TAG
+from functions.domain.policy.renewal_tags import EXAMPLES, MAX_AGE_TAG, PERCENT_TAG, WINDOW_TAG
 from regrow.basics.errors import DeploymentError
 from regrow.cluster.file.cluster_spec import parse_spec
 from tests.integration.deploy.comparing import compared

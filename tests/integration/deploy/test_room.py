@@ -7,7 +7,7 @@ from uuid import uuid4
 
 import pytest
 
-from functions.domain.resources import VERSION_TAG
+from functions.domain.objects.resources import VERSION_TAG
 from lab.cloud.server import Cloud
 from regrow.aws import image_features
 from regrow.aws.quotas import Needs, quota_checks

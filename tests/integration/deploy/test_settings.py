@@ -10,7 +10,7 @@ import boto3
 import pytest
 
 from functions.catalogue import GROUP_TAGS, SETTINGS
-from functions.domain.urgency import MINIMAL_ALARMS
+from functions.domain.alerts.urgency import MINIMAL_ALARMS
 from regrow.basics.errors import DeploymentError
 from regrow.deploy.configuring import alarm_changes
 from regrow.deploy.monitoring.limits import read_limits

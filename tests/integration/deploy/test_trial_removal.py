@@ -12,11 +12,11 @@ from botocore.exceptions import ClientError
 from lab.drills.helpers import inventory
 from regrow.aws import trial_names
 from regrow.aws.account_rules import AccountRules
+from regrow.aws.preflight import Check
 from regrow.aws.quotas import quota_checks
 from regrow.aws.stack import ensure_stack
 from regrow.aws.template_files import INFRA, resources
 from regrow.installation import Account
-from regrow.preflight import Check
 from regrow.trial import stacks
 from regrow.trial.cluster import NotTriedError, TrialCluster
 from regrow.trial.plan import NEEDS

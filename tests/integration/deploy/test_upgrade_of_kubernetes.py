@@ -7,7 +7,7 @@ from typing import Any
 
 import pytest
 
-from functions.domain.resources import VERSION_TAG
+from functions.domain.objects.resources import VERSION_TAG
 from regrow.basics.errors import DeploymentError
 from regrow.cluster.create.creating import allow_scaling, make_stacks
 from regrow.cluster.file.builder import ImageChoice

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import Any
 
-from functions.domain.resources import CLUSTER_TAG, ROLE_TAG
+from functions.domain.objects.resources import CLUSTER_TAG, ROLE_TAG
 from tests.model.builders import CLUSTER, WORKERS
 
 Clients = Callable[[str], Any]

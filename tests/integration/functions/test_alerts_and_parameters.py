@@ -15,7 +15,7 @@ import pytest
 from functions.clients.kubernetes_api import Credentials
 from functions.clients.parameters import read_credentials
 from functions.clients.sns import AlertsClient
-from functions.domain.alerts import AlertAttributes, AlertKind
+from functions.domain.alerts.messages import AlertAttributes, AlertKind
 from functions.errors import ConfigurationError
 from tests.integration.functions.answering import Answer, answering
 from tests.integration.functions.surroundings import Clients, queue_urls, received

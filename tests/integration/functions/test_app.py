@@ -8,10 +8,10 @@ from typing import Any
 import pytest
 
 from functions.clients.ec2 import Ec2Client
-from functions.domain.facts import Phase
-from functions.domain.notice import Cause
-from functions.domain.requests import ReconcileRequest
-from functions.domain.resources import InstanceId
+from functions.domain.machine.facts import Phase
+from functions.domain.objects.notice import Cause
+from functions.domain.objects.requests import ReconcileRequest
+from functions.domain.objects.resources import InstanceId
 from functions.errors import ConfigurationError, PermanentError, RefusedError
 from tests.integration.functions.answering import Server, answer_json, closed_port
 from tests.integration.functions.kubernetes_objects import node_json

@@ -10,7 +10,7 @@ import pytest
 
 from functions.clients.parameters import read_first_control_plane
 from functions.clients.table.state_store import StateStore
-from functions.domain.join_records import Approval
+from functions.domain.objects.join_records import Approval
 from functions.errors import ConfigurationError, ConflictError
 from tests.integration.functions.surroundings import Clients
 from tests.model.builders import CLUSTER, NOW, ONE, TWO

@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from functions.clients.autoscaling import AutoScalingClient
-from functions.domain.resources import (
+from functions.domain.objects.resources import (
     PAUSE_TAG,
     SUSPENDED_BECAUSE_TAG,
     SUSPENDED_UNTIL_TAG,

@@ -13,8 +13,8 @@ from functions.clients.parameters import read_credentials
 from functions.clients.queues import QueuesClient
 from functions.clients.sns import AlertsClient
 from functions.clients.table.state_store import StateStore
-from functions.domain.requests import ReconcileRequest
-from functions.domain.resources import InstanceId, Transition
+from functions.domain.objects.requests import ReconcileRequest
+from functions.domain.objects.resources import InstanceId, Transition
 from functions.errors import ConfigurationError, RegrowError, RetryableError
 from tests.integration.functions.answering import Answer, answering, closed_port
 from tests.integration.functions.aws_errors import client, ec2_error, json_error, query_error

@@ -12,8 +12,8 @@ from botocore.stub import Stubber
 from functions.clients.autoscaling import BatchAutoScalingClient
 from functions.clients.queues import QueuesClient
 from functions.clients.received_messages import ReceivedMessages
-from functions.domain.requests import CORDON_FIELD, ReconcileRequest
-from functions.domain.resources import InstanceId, Transition
+from functions.domain.objects.requests import CORDON_FIELD, ReconcileRequest
+from functions.domain.objects.resources import InstanceId, Transition
 from functions.errors import PermanentError, RetryableError
 from tests.integration.functions.answering import Server
 from tests.integration.functions.surroundings import Clients, a_group, queue_urls, received

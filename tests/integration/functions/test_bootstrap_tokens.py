@@ -10,9 +10,9 @@ import pytest
 
 from functions.clients.bootstrap_tokens import BootstrapTokensClient
 from functions.clients.kubernetes_api import Credentials
-from functions.domain.facts import Absent
-from functions.domain.join_records import JoinState
-from functions.domain.resources import Node, Role
+from functions.domain.machine.facts import Absent
+from functions.domain.objects.join_records import JoinState
+from functions.domain.objects.resources import Node, Role
 from functions.errors import ConflictError, RetryableError
 from functions.join.bootstrap_token import BootstrapToken, generate_token
 from functions.join.bundle import ApiServer

@@ -13,7 +13,7 @@ import pytest
 
 from functions.clients.aws import CONFIG
 from functions.clients.join_bundles import JoinBundlesClient
-from functions.domain.resources import Role
+from functions.domain.objects.resources import Role
 from functions.errors import ConfigurationError, ConflictError, RetryableError
 from functions.join.bootstrap_token import generate_token
 from functions.join.bundle import JoinBundle

@@ -12,7 +12,7 @@ import pytest
 
 from functions.clients.certificate_requests import CertificateRequestsClient
 from functions.clients.kubernetes_api import Credentials
-from functions.domain.facts import Absent
+from functions.domain.machine.facts import Absent
 from functions.errors import ConflictError, RetryableError
 from functions.join.certificate_request import CertificateRequest
 from lab.drills.helpers.csrs import client_csr

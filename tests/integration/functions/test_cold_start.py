@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import pytest
 
-from lab.bench.cold_start import first_pass, package_of
 from lab.paths import CHECKOUT
+from tools.bench.cold_start import first_pass, package_of
 
 
 @pytest.fixture(scope="module")

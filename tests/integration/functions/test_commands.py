@@ -10,8 +10,8 @@ from typing import Any
 import pytest
 
 from functions.clients.ssm_commands import SsmCommandsClient
-from functions.domain.etcd import Etcd, EtcdMember, RunningSnapshot, Snapshot
-from functions.domain.snapshots import SNAPSHOT_ENDS_WITHIN
+from functions.domain.etcd.members import Etcd, EtcdMember, RunningSnapshot, Snapshot
+from functions.domain.etcd.snapshots import SNAPSHOT_ENDS_WITHIN
 from functions.errors import ConfigurationError, PermanentError, RegrowError, RetryableError
 from infra.node.etcd_data import etcd_members as node_members
 from lab.paths import CHECKOUT

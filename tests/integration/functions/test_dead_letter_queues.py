@@ -16,8 +16,8 @@ import pytest
 from functions.admin.dead_letters import Source, list_letters, redrive
 from functions.clients.dead_letters import DeadLettersClient
 from functions.clients.queues import QueuesClient
-from functions.domain.requests import ReconcileRequest
-from functions.domain.resources import InstanceId
+from functions.domain.objects.requests import ReconcileRequest
+from functions.domain.objects.resources import InstanceId
 from tests.integration.functions.surroundings import Clients, received
 from tests.model.builders import ENVIRONMENT, ONE, SETTINGS, TWO
 from tests.model.samples import sample

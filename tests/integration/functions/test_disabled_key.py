@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from functions.clients.kubernetes_api import Credentials, KubernetesApi
-from functions.domain import alert_texts
+from functions.domain.alerts import alert_texts
 from functions.errors import ConfigurationError, FailureKind, RetryableError
 
 CREDENTIALS = Credentials("https://api.example", b"", b"", b"", token="a token")

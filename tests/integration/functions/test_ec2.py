@@ -8,8 +8,8 @@ import pytest
 from botocore.stub import Stubber
 
 from functions.clients.ec2 import Ec2Client
-from functions.domain.facts import Absent
-from functions.domain.resources import Instance, InstanceId, InstanceState, Role
+from functions.domain.machine.facts import Absent
+from functions.domain.objects.resources import Instance, InstanceId, InstanceState, Role
 from tests.integration.functions.surroundings import IMAGE, Clients, a_group, a_subnet
 from tests.model.builders import CLUSTER, NOW, WORKERS, machine
 

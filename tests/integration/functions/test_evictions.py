@@ -13,7 +13,7 @@ import pytest
 from functions.clients.evictions import SLOW_DOWN, TIME_IS_UP, RateLimit, evict, group_by_budget
 from functions.clients.kubernetes import KubernetesClient
 from functions.clients.kubernetes_api import Credentials, KubernetesApi
-from functions.domain.drain_policy import Obstacle
+from functions.domain.policy.drain_policy import Obstacle
 from functions.errors import RetryableError
 from functions.reconcile.ports import BlockedPod
 from tests.integration.functions.answering import Answer, Request, Server, answer_json, answering

@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from functions.clients.table.state_store import StateStore
-from functions.domain.facts import FailedLaunch
+from functions.domain.machine.facts import FailedLaunch
 from tests.integration.functions.surroundings import Clients, a_table
 from tests.model.builders import NOW, ONE
 

@@ -15,17 +15,17 @@ import pytest
 from functions.clients.autoscaling import AutoScalingClient
 from functions.clients.ec2 import Ec2Client
 from functions.clients.table.state_store import REPAIR_RECORDS_KEPT, StateStore
-from functions.domain.circuit_breaker import CircuitBreaker
-from functions.domain.facts import Absent
-from functions.domain.health import problem_conditions
-from functions.domain.repair_policy import (
+from functions.domain.machine.facts import Absent
+from functions.domain.machine.health import problem_conditions
+from functions.domain.objects.resources import Condition, InstanceId, Node
+from functions.domain.policy.circuit_breaker import CircuitBreaker
+from functions.domain.policy.repair_policy import (
     FailedStatusCheck,
     PendingReboot,
     RepairAction,
     RepairAttempt,
     RepairRecord,
 )
-from functions.domain.resources import Condition, InstanceId, Node
 from functions.errors import RegrowError, RetryableError
 from tests.integration.functions.answering import Answer, answer_json, answering
 from tests.integration.functions.aws_errors import client, ec2_error, query_error

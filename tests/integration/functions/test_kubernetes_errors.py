@@ -17,8 +17,8 @@ from urllib3.exceptions import NameResolutionError
 
 from functions.clients.kubernetes import KubernetesClient
 from functions.clients.kubernetes_api import Credentials, KubernetesApi, node_of, translate_errors
-from functions.domain.facts import Absent
-from functions.domain.resources import Node
+from functions.domain.machine.facts import Absent
+from functions.domain.objects.resources import Node
 from functions.errors import ConfigurationError, ConflictError, RetryableError
 from tests.integration.functions.answering import Answer, answer_json, answering, closed_port
 from tests.integration.functions.kubernetes_answers import (

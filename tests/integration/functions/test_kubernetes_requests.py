@@ -14,9 +14,9 @@ import pytest
 
 from functions.clients.kubernetes import KubernetesClient
 from functions.clients.kubernetes_api import Credentials
-from functions.domain.alerts import NodeEvent
-from functions.domain.notice import Cause, Notice
-from functions.domain.resources import (
+from functions.domain.alerts.messages import NodeEvent
+from functions.domain.objects.notice import Cause, Notice
+from functions.domain.objects.resources import (
     CORDONED_ANNOTATION,
     DRAINING_ANNOTATION,
     EXCLUDED_ANNOTATION,

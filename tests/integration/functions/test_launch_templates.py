@@ -10,8 +10,8 @@ from botocore.stub import Stubber
 
 from functions.clients.autoscaling import AutoScalingClient
 from functions.clients.launch_templates import LaunchTemplatesClient, launch_options
-from functions.domain.facts import Unknown
-from functions.domain.outdated import Launches
+from functions.domain.disruption.outdated import Launches
+from functions.domain.machine.facts import Unknown
 from functions.errors import RetryableError
 from tests.integration.functions.surroundings import Clients, a_group
 from tests.model.builders import CLUSTER, WORKERS, group

@@ -11,7 +11,7 @@ import pytest
 from botocore.exceptions import ClientError
 
 from functions.clients.load_balancing import LoadBalancingClient
-from functions.domain.resources import InstanceId, Target
+from functions.domain.objects.resources import InstanceId, Target
 from functions.errors import ConfigurationError
 from tests.integration.functions.surroundings import Clients, a_group
 

@@ -14,8 +14,8 @@ from functions.clients.aws import CONFIG
 from functions.clients.ec2 import Ec2Client
 from functions.clients.page_sizes import SMALLER_FOR_S, shrink_pages_after_timeouts
 from functions.errors import RetryableError
-from lab.bench.scale.aws import query_answer
 from tests.model.builders import NOW
+from tools.bench.scale.aws import query_answer
 
 pytestmark = pytest.mark.slow
 

@@ -5,8 +5,8 @@ from urllib.parse import parse_qs, urlsplit
 
 import pytest
 
-from functions.domain.places import REMEMBERED_FOR, DrainRecord
-from functions.domain.pod_needs import HostPort
+from functions.domain.machine.unplaced_pods import REMEMBERED_FOR, DrainRecord
+from functions.domain.objects.pod_needs import HostPort
 from tests.integration.functions.answering import answer_json, answering
 from tests.integration.functions.kubernetes_answers import edge, pods
 from tests.model.builders import NOW, ONE, TWO

@@ -8,8 +8,8 @@ from datetime import UTC, datetime, timedelta
 import pytest
 
 from functions.clients.queues import QueuesClient
-from functions.domain.requests import QueuedRequest, ReconcileRequest
-from functions.domain.resources import InstanceId
+from functions.domain.objects.requests import QueuedRequest, ReconcileRequest
+from functions.domain.objects.resources import InstanceId
 from functions.events.intake import enqueue_passes
 from tests.integration.functions.surroundings import Clients, queue_urls, received
 from tests.model.builders import NOW, ONE, TWO

@@ -10,7 +10,7 @@ from functions.clients.aws_models import parse_quickly, skip_unused_fields
 from functions.clients.ec2 import Ec2Client
 from functions.clients.table.dynamodb import Table
 from functions.errors import RetryableError
-from lab.bench.scale.kubernetes import filled
+from tools.bench.scale.kubernetes import filled
 
 
 class Body(bytes):

@@ -2,7 +2,7 @@
 
 from functions.clients.table.dynamodb import Table
 from functions.clients.table.state_store import StateStore
-from functions.domain.repair_policy import RepairRecord
+from functions.domain.policy.repair_policy import RepairRecord
 from tests.integration.functions.answering import answer_json, answering
 from tests.integration.functions.aws_errors import client
 from tests.integration.functions.surroundings import a_table

@@ -10,9 +10,9 @@ from urllib.parse import urlsplit
 import pytest
 
 from functions.clients.table.state_store import StateStore
-from functions.domain.circuit_breaker import CircuitBreaker
-from functions.domain.renewal import Attempt, Evicted, Renewal, RenewalRequest, Stage
-from functions.domain.resources import Taint
+from functions.domain.objects.resources import Taint
+from functions.domain.policy.circuit_breaker import CircuitBreaker
+from functions.domain.policy.renewal import Attempt, Evicted, Renewal, RenewalRequest, Stage
 from tests.integration.functions.answering import answer_json, answering
 from tests.integration.functions.kubernetes_answers import edge, pods
 from tests.integration.functions.kubernetes_objects import node_json

@@ -12,11 +12,10 @@ from functions.clients.backups import BackupsClient
 from functions.clients.ec2 import Ec2Client
 from functions.clients.table.state_store import StateStore
 from functions.control_planes.stored_snapshots import snapshots_until
-from functions.domain.etcd import RunningSnapshot, Snapshot
-from functions.domain.membership import Member, Membership
-from functions.domain.rehearsal import Rehearsal, RehearsalReport, Rehearsals, Result
-from functions.domain.resources import InstanceId, InstanceState
-from functions.domain.restore import (
+from functions.domain.etcd.members import RunningSnapshot, Snapshot
+from functions.domain.etcd.membership import Member, Membership
+from functions.domain.etcd.rehearsal import Rehearsal, RehearsalReport, Rehearsals, Result
+from functions.domain.etcd.restore import (
     Action,
     Database,
     MachineProgress,
@@ -28,8 +27,17 @@ from functions.domain.restore import (
     Source,
     Stage,
 )
-from functions.domain.snapshots import PassedOver
-from functions.domain.upkeep import YEAR, Certificate, DatabaseSize, Outcome, Report, Task, Upkeep
+from functions.domain.etcd.snapshots import PassedOver
+from functions.domain.etcd.upkeep import (
+    YEAR,
+    Certificate,
+    DatabaseSize,
+    Outcome,
+    Report,
+    Task,
+    Upkeep,
+)
+from functions.domain.objects.resources import InstanceId, InstanceState
 from functions.errors import ConfigurationError, ConflictError, PermanentError, RetryableError
 from tests.integration.functions.answering import answering
 from tests.integration.functions.aws_errors import client, json_error

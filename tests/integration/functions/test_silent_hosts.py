@@ -10,13 +10,13 @@ from functions.clients.kubernetes_api import PARALLEL
 from functions.clients.queues import QueuesClient
 from functions.clients.table.state_store import StateStore
 from functions.clients.tcp_probe import AT_ONCE, probe
-from functions.domain.circuit_breaker import InstanceHealth
-from functions.domain.leases import Lease, LeaseReading
-from functions.domain.pod_marks import SilentHosts
-from functions.domain.requests import ALL_LEASES, ReconcileRequest
-from functions.domain.resources import InstanceId, Pod, Toleration
-from functions.domain.silent_hosts import Host, Probe
-from functions.domain.size_limit import MOST_MACHINES
+from functions.domain.machine.pod_marks import SilentHosts
+from functions.domain.machine.silent_hosts import Host, Probe
+from functions.domain.objects.leases import Lease, LeaseReading
+from functions.domain.objects.requests import ALL_LEASES, ReconcileRequest
+from functions.domain.objects.resources import InstanceId, Pod, Toleration
+from functions.domain.policy.circuit_breaker import InstanceHealth
+from functions.domain.policy.size_limit import MOST_MACHINES
 from functions.errors import RetryableError
 from tests.integration.functions.answering import answer_json, answering, closed_port
 from tests.integration.functions.kubernetes_answers import RENEWED, RENEWED_AT, kubernetes, leases

@@ -7,8 +7,8 @@ from dataclasses import replace
 import pytest
 
 from functions.clients.table.state_store import StateStore
-from functions.domain.facts import Phase
-from functions.domain.resources import Role
+from functions.domain.machine.facts import Phase
+from functions.domain.objects.resources import Role
 from functions.errors import RefusedError
 from tests.model.builders import NOW, ONE, THREE, TWO, case
 

@@ -7,7 +7,7 @@ from urllib.parse import parse_qs, urlsplit
 
 import pytest
 
-from functions.domain.etcd import StaticPod
+from functions.domain.etcd.members import StaticPod
 from functions.errors import RetryableError
 from tests.integration.functions.answering import answering
 from tests.integration.functions.kubernetes_answers import edge, pods

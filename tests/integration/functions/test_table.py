@@ -13,13 +13,13 @@ from typing import Any
 import pytest
 
 from functions.clients.table.state_store import StateStore
-from functions.domain import alert_texts
-from functions.domain.alerts import AlertAttributes, AlertKind, PendingAlert
-from functions.domain.etcd import RunningSnapshot, Snapshot, StoredSnapshot
-from functions.domain.facts import Absent, Case, FailedLaunch, Phase
-from functions.domain.join_records import Admission, Invitation, JoinState
-from functions.domain.known_groups import KnownGroup
-from functions.domain.resources import InstanceId
+from functions.domain.alerts import alert_texts
+from functions.domain.alerts.messages import AlertAttributes, AlertKind, PendingAlert
+from functions.domain.etcd.members import RunningSnapshot, Snapshot, StoredSnapshot
+from functions.domain.machine.facts import Absent, Case, FailedLaunch, Phase
+from functions.domain.objects.join_records import Admission, Invitation, JoinState
+from functions.domain.objects.resources import InstanceId
+from functions.domain.policy.known_groups import KnownGroup
 from functions.errors import ConflictError, RefusedError
 from tests.integration.functions.surroundings import Clients
 from tests.model.builders import (

@@ -14,9 +14,9 @@ from functions.clients.certificates import key_problem, read_certificate
 from functions.clients.ec2 import Ec2Client
 from functions.clients.join_bundles import JoinBundlesClient
 from functions.clients.table.state_store import StateStore
-from functions.domain.facts import Absent
-from functions.domain.join_records import TOKEN_GROUPS, JoinState
-from functions.domain.resources import VERSION_TAG, InstanceId, Node, Role
+from functions.domain.machine.facts import Absent
+from functions.domain.objects.join_records import TOKEN_GROUPS, JoinState
+from functions.domain.objects.resources import VERSION_TAG, InstanceId, Node, Role
 from functions.join import approve, mint
 from functions.join.approve_ports import ApprovePorts
 from functions.join.bootstrap_token import BootstrapToken

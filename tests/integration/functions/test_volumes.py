@@ -5,10 +5,10 @@ from datetime import timedelta
 
 import pytest
 
-from functions.domain.node_selectors import NodeSelector, Requirement
-from functions.domain.resources import Toleration
-from functions.domain.saved_volumes import SavedVolumes
-from functions.domain.volumes import Volume
+from functions.domain.disruption.saved_volumes import SavedVolumes
+from functions.domain.disruption.volumes import Volume
+from functions.domain.objects.node_selectors import NodeSelector, Requirement
+from functions.domain.objects.resources import Toleration
 from functions.errors import ConfigurationError, RetryableError
 from tests.integration.functions.answering import answer_json, answering
 from tests.integration.functions.kubernetes_answers import edge, pods

@@ -13,7 +13,7 @@ import pytest
 from chalice.test import Client
 
 from functions.clients.table.state_store import StateStore
-from functions.domain.requests import ReconcileRequest
+from functions.domain.objects.requests import ReconcileRequest
 from tests.integration.functions.answering import Server, answering
 from tests.integration.functions.kubernetes_objects import not_found
 from tests.integration.functions.surroundings import Clients, a_table, queue_urls, received

@@ -12,7 +12,7 @@ from typing import Any
 import boto3
 import pytest
 
-from functions.domain import quorum
+from functions.domain.etcd import quorum
 from infra.node.base.aws import Api
 from infra.node.base.failures import AwsError, NodeError
 from infra.node.base.signing import Credentials

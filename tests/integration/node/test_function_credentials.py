@@ -24,7 +24,7 @@ from kubernetes import client
 
 from functions.clients.kubernetes_api import KubernetesApi
 from functions.clients.parameters import read_credentials
-from functions.domain.facts import Absent
+from functions.domain.machine.facts import Absent
 from functions.errors import RetryableError
 from infra.node.base.aws import Api
 from infra.node.base.failures import NodeError

@@ -12,7 +12,7 @@ from kubernetes.dynamic import DynamicClient
 
 from functions.clients.kubernetes import KubernetesClient
 from functions.clients.kubernetes_api import Credentials
-from functions.domain.pod_marks import Sibling
+from functions.domain.machine.pod_marks import Sibling
 from regrow.existing.cluster_objects import object_changes, objects_to_mark, objects_to_observe
 
 NOW = datetime.now(UTC)

@@ -11,8 +11,8 @@ from pathlib import Path
 import pytest
 
 from functions.clients.command_answers import read_rehearsal
-from functions.domain.rehearsal import Result
-from functions.domain.snapshots import blames_snapshot
+from functions.domain.etcd.rehearsal import Result
+from functions.domain.etcd.snapshots import blames_snapshot
 from infra.node.base import processes
 from infra.node.base.failures import NodeError, UnfinishedError
 from infra.node.base.machine import available_memory_mib, is_locked, locked, replace_file

@@ -10,7 +10,7 @@ from itertools import count
 import pytest
 
 from functions.clients.command_answers import read_report
-from functions.domain.upkeep import Task
+from functions.domain.etcd.upkeep import Task
 from infra.node.base.failures import NodeError, ProgramError
 from infra.node.base.machine import locked
 from infra.node.base.plain_pods import PlainPods

@@ -14,7 +14,7 @@ from pathlib import Path
 from typing import Any, TypeVar
 from urllib.request import Request, urlopen
 
-from functions.domain.etcd import Etcd, EtcdMember
+from functions.domain.etcd.members import Etcd, EtcdMember
 from lab.light.servers import free_ports
 
 HOST = "127.0.0.1"

@@ -30,8 +30,8 @@ from kubernetes import client
 from functions.clients.bootstrap_tokens import BootstrapTokensClient
 from functions.clients.certificate_requests import CertificateRequestsClient
 from functions.clients.kubernetes_api import Credentials
-from functions.domain.join_records import TOKEN_GROUPS, Approval, JoinRecord, JoinState
-from functions.domain.resources import InstanceId, Role
+from functions.domain.objects.join_records import TOKEN_GROUPS, Approval, JoinRecord, JoinState
+from functions.domain.objects.resources import InstanceId, Role
 from functions.errors import RetryableError
 from functions.join.approve import handle
 from functions.join.bootstrap_token import BootstrapToken

@@ -13,8 +13,8 @@ from pathlib import Path
 
 import pytest
 
-from functions.domain import quorum
-from functions.domain.etcd import EtcdMember
+from functions.domain.etcd import quorum
+from functions.domain.etcd.members import EtcdMember
 from infra.node.agent import collectors, probes
 from infra.node.agent.services import ServiceState
 from lab.building import build

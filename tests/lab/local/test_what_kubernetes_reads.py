@@ -20,7 +20,7 @@ import pytest
 from cryptography import x509
 
 from functions.clients.certificates import key_problem
-from functions.domain.join_records import NODE_USER_PREFIX, NODES_GROUP
+from functions.domain.objects.join_records import NODE_USER_PREFIX, NODES_GROUP
 from functions.join.certificate_names import names_of
 from functions.join.pkcs10 import (
     DNS_NAME,

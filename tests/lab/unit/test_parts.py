@@ -183,7 +183,7 @@ def imported_by(file: str) -> set[str]:
 def test_a_part_on_a_cluster_imports_no_file_that_its_key_ignores(part):
     files = {name for name in files_of(part) if name.endswith(".py") and (CHECKOUT / name).exists()}
     # Some benchmarks import the fakes, so a benchmark counts only if something else imports it.
-    reached = {name for name in files if not name.startswith(("bench/", "lab/bench/"))}
+    reached = {name for name in files if not name.startswith(("bench/", "tools/bench/"))}
     while further := set().union(*map(imported_by, reached)) - reached:
         reached |= further
     assert reached - files == set()

@@ -6,7 +6,7 @@ import re
 from datetime import datetime
 from pathlib import Path
 
-from functions.domain.alerts import (
+from functions.domain.alerts.messages import (
     WARNING,
     AlertAttributes,
     AlertMessage,

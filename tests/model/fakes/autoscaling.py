@@ -6,10 +6,9 @@ from collections.abc import Sequence
 from dataclasses import replace
 from datetime import datetime, timedelta
 
-from functions.domain.lifecycle_hooks import LAUNCH_HOOK, TERMINATE_HOOK, LifecycleHook
-from functions.domain.renewal import Refresh
-from functions.domain.requests import ReconcileRequest
-from functions.domain.resources import (
+from functions.domain.objects.lifecycle_hooks import LAUNCH_HOOK, TERMINATE_HOOK, LifecycleHook
+from functions.domain.objects.requests import ReconcileRequest
+from functions.domain.objects.resources import (
     INTO_WARM_POOL,
     WAIT_STATES,
     Group,
@@ -18,6 +17,7 @@ from functions.domain.resources import (
     Role,
     Transition,
 )
+from functions.domain.policy.renewal import Refresh
 from functions.errors import (
     RetryableError,
 )

@@ -2,11 +2,11 @@
 
 from __future__ import annotations
 
-from functions.domain.etcd import (
+from functions.domain.etcd.members import (
     StoredSnapshot,
     Versions,
 )
-from functions.domain.resources import (
+from functions.domain.objects.resources import (
     InstanceId,
 )
 from functions.errors import (

@@ -8,21 +8,21 @@ from dataclasses import replace
 from datetime import datetime, timedelta
 
 from functions.clients.command_answers import read_rehearsal, read_state
-from functions.domain.etcd import (
+from functions.domain.etcd.members import (
     Etcd,
     EtcdMember,
     RunningSnapshot,
     Snapshot,
     Versions,
 )
-from functions.domain.repair_policy import (
-    RepairAction,
-)
-from functions.domain.resources import (
+from functions.domain.etcd.restore import Action, MachineState
+from functions.domain.objects.resources import (
     InstanceId,
     InstanceState,
 )
-from functions.domain.restore import Action, MachineState
+from functions.domain.policy.repair_policy import (
+    RepairAction,
+)
 from functions.errors import (
     PermanentError,
     RetryableError,

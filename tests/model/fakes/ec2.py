@@ -6,16 +6,13 @@ from collections.abc import Iterable, Sequence
 from dataclasses import replace
 from datetime import datetime
 
-from functions.domain.facts import (
+from functions.domain.disruption.outdated import Launches
+from functions.domain.disruption.saved_volumes import DiskSnapshot
+from functions.domain.machine.facts import (
     Absent,
 )
-from functions.domain.notice import Notice, ScheduledEvent
-from functions.domain.outdated import Launches
-from functions.domain.repair_policy import (
-    FailedStatusCheck,
-    RepairAction,
-)
-from functions.domain.resources import (
+from functions.domain.objects.notice import Notice, ScheduledEvent
+from functions.domain.objects.resources import (
     VERSION_TAG,
     Group,
     Instance,
@@ -23,7 +20,10 @@ from functions.domain.resources import (
     InstanceState,
     Role,
 )
-from functions.domain.saved_volumes import DiskSnapshot
+from functions.domain.policy.repair_policy import (
+    FailedStatusCheck,
+    RepairAction,
+)
 from functions.errors import (
     RetryableError,
 )

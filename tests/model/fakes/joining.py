@@ -5,9 +5,9 @@ from __future__ import annotations
 from dataclasses import replace
 from datetime import timedelta
 
-from functions.domain.ended_joins import revoked_before_expiry
-from functions.domain.join_records import Approval, JoinState
-from functions.domain.resources import (
+from functions.domain.etcd.ended_joins import revoked_before_expiry
+from functions.domain.objects.join_records import Approval, JoinState
+from functions.domain.objects.resources import (
     STANDALONE,
     GroupInstance,
     InstanceId,

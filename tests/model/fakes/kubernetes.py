@@ -8,21 +8,22 @@ from dataclasses import replace
 from datetime import datetime, timedelta
 from typing import Any
 
-from functions.domain.alerts import (
+from functions.domain.alerts.messages import (
     NodeEvent,
 )
-from functions.domain.etcd import (
+from functions.domain.etcd.members import (
     COMPONENTS,
     ETCD,
     StaticPod,
 )
-from functions.domain.facts import (
+from functions.domain.machine.facts import (
     Absent,
 )
-from functions.domain.health import LEASE_TIMEOUT
-from functions.domain.leases import SILENT_AFTER, Lease
-from functions.domain.notice import Notice
-from functions.domain.resources import (
+from functions.domain.machine.health import LEASE_TIMEOUT
+from functions.domain.machine.silent_hosts import Probe
+from functions.domain.objects.leases import SILENT_AFTER, Lease
+from functions.domain.objects.notice import Notice
+from functions.domain.objects.resources import (
     CORDONED_ANNOTATION,
     DRAINING_ANNOTATION,
     EXCLUDED_ANNOTATION,
@@ -43,7 +44,6 @@ from functions.domain.resources import (
     Role,
     Taint,
 )
-from functions.domain.silent_hosts import Probe
 from functions.errors import (
     ConfigurationError,
     ConflictError,

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 
-from functions.domain.resources import (
+from functions.domain.objects.resources import (
     InstanceId,
     InstanceState,
     Target,

@@ -7,8 +7,8 @@ from dataclasses import dataclass, field, replace
 from datetime import datetime, timedelta
 
 from functions.admin.dead_letters import DeadLetter
-from functions.domain.requests import QueuedRequest, ReconcileRequest, next_tick
-from functions.domain.resources import (
+from functions.domain.objects.requests import QueuedRequest, ReconcileRequest, next_tick
+from functions.domain.objects.resources import (
     InstanceId,
 )
 from tests.model.fakes.service import FakeService

@@ -7,15 +7,15 @@ from contextlib import contextmanager
 from dataclasses import dataclass
 from datetime import timedelta
 
-from functions.domain.health import LEASE_TIMEOUT
-from functions.domain.repair_policy import (
-    FAST_REPLACE_TAG,
-)
-from functions.domain.resources import (
+from functions.domain.machine.health import LEASE_TIMEOUT
+from functions.domain.objects.resources import (
     Group,
     GroupInstance,
     InstanceId,
     InstanceState,
+)
+from functions.domain.policy.repair_policy import (
+    FAST_REPLACE_TAG,
 )
 from functions.errors import (
     FailureKind,

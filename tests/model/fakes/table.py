@@ -9,19 +9,21 @@ from typing import Any
 
 from functions.clients.table.items import snapshot_attributes, stored_snapshot_of, without_none
 from functions.clients.table.state_store import FAILED_LAUNCHES_KEPT, REPAIR_RECORDS_KEPT
-from functions.domain.alerts import (
+from functions.domain.alerts.messages import (
     AlertMessage,
     PendingAlert,
     Recurrence,
 )
-from functions.domain.circuit_breaker import CircuitBreaker
-from functions.domain.confirmed_conditions import ConditionRecord
-from functions.domain.etcd import (
+from functions.domain.disruption.zones import ZoneRecord
+from functions.domain.etcd.members import (
     RunningSnapshot,
     Snapshot,
     StoredSnapshot,
 )
-from functions.domain.facts import (
+from functions.domain.etcd.membership import Membership
+from functions.domain.etcd.restore import Restore, RestoreRequest
+from functions.domain.machine.confirmed_conditions import ConditionRecord
+from functions.domain.machine.facts import (
     Absent,
     Case,
     FailedLaunch,
@@ -31,23 +33,21 @@ from functions.domain.facts import (
     StoredState,
     used_slots,
 )
-from functions.domain.join_records import Admission, Invitation, JoinRecord
-from functions.domain.leases import LeaseReading
-from functions.domain.machine_evidence import KEPT, MachineEvidence
-from functions.domain.membership import Membership
-from functions.domain.observation import Observation
-from functions.domain.places import REMEMBERED_FOR
-from functions.domain.pod_marks import UNDONE_KEPT
-from functions.domain.renewal import Evicted, Renewal, RenewalRequest
-from functions.domain.repair_policy import (
-    RepairRecord,
-)
-from functions.domain.resources import (
+from functions.domain.machine.machine_evidence import KEPT, MachineEvidence
+from functions.domain.machine.observation import Observation
+from functions.domain.machine.pod_marks import UNDONE_KEPT
+from functions.domain.machine.unplaced_pods import REMEMBERED_FOR
+from functions.domain.objects.join_records import Admission, Invitation, JoinRecord
+from functions.domain.objects.leases import LeaseReading
+from functions.domain.objects.resources import (
     InstanceId,
     Role,
 )
-from functions.domain.restore import Restore, RestoreRequest
-from functions.domain.zones import ZoneRecord
+from functions.domain.policy.circuit_breaker import CircuitBreaker
+from functions.domain.policy.renewal import Evicted, Renewal, RenewalRequest
+from functions.domain.policy.repair_policy import (
+    RepairRecord,
+)
 from functions.errors import (
     ConflictError,
     RefusedError,

@@ -6,10 +6,10 @@ from collections.abc import Collection
 from dataclasses import replace
 from datetime import timedelta
 
-from functions.domain.resources import (
+from functions.domain.disruption.zones import ZonalShift
+from functions.domain.objects.resources import (
     REBALANCE_PROCESS,
 )
-from functions.domain.zones import ZonalShift
 from tests.model.fakes.service import FakeService
 
 

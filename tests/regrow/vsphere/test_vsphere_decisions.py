@@ -5,8 +5,8 @@ from datetime import timedelta
 
 import pytest
 
-from functions.domain import resources as r
-from functions.domain.resources import Condition, Taint
+from functions.domain.objects import resources as r
+from functions.domain.objects.resources import Condition, Taint
 from regrow.vsphere.breakers import breakers_for, open_breakers
 from regrow.vsphere.decision import Change, decide
 from regrow.vsphere.facts import EventKind, Facts, Kubelet, NoVm, Power, Vm, VmEvent

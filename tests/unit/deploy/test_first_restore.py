@@ -10,8 +10,8 @@ from typing import Any
 import pytest
 
 from functions.clients.backups import BackupsClient
-from functions.domain.resources import InstanceId
-from functions.domain.restore import Action, MachineProgress, MachineState, Phase
+from functions.domain.etcd.restore import Action, MachineProgress, MachineState, Phase
+from functions.domain.objects.resources import InstanceId
 from functions.errors import RetryableError
 from infra.node.etcd_data import restore_record as records
 from regrow.basics.errors import DeploymentError

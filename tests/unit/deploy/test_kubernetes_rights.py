@@ -8,8 +8,8 @@ from typing import Any
 import pytest
 import yaml
 
-from functions.domain.join_records import TOKEN_GROUPS
-from functions.domain.resources import Role
+from functions.domain.objects.join_records import TOKEN_GROUPS
+from functions.domain.objects.resources import Role
 from functions.join.issued_certificate import LONGEST_LIFE
 from infra.node.base.function_credentials import FUNCTION_GROUPS
 from infra.node.joining.init_cluster import JOINING_GROUPS, MINTING_POLICY

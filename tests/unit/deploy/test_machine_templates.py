@@ -9,7 +9,7 @@ from typing import Any
 
 import pytest
 
-from functions.domain.restore import Action
+from functions.domain.etcd.restore import Action
 from infra.node.actions import ACTIONS
 from infra.node.agent.main import NAMESPACE
 from infra.node.base.service_restarts import IN_ORDER_S, ONCE_ENDED_S, UNITS

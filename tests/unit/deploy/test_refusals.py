@@ -8,7 +8,7 @@ from pathlib import Path
 import boto3
 import pytest
 
-from functions import setting_rows
+from functions import setting_defaults
 from functions.join.token_decision import MINT_LOCK
 from functions.settings import Settings
 from regrow.aws.template_files import REMEDIATOR, parameters
@@ -132,7 +132,7 @@ def test_an_invalid_setting_is_refused_before_anything_is_deployed(
         read_settings(given)
 
 
-@pytest.mark.parametrize("row", setting_rows.ALL, ids=lambda row: row.name)
+@pytest.mark.parametrize("row", setting_defaults.ALL, ids=lambda row: row.name)
 def test_every_setting_is_one_that_the_functions_read(row):
     for name in filter(None, (row.name, row.older_name)):
         read = {

@@ -10,8 +10,8 @@ import boto3
 import pytest
 from moto import mock_aws
 
-from functions.domain.policy import Policy
-from functions.domain.resources import CLUSTER_TAG, Transition
+from functions.domain.objects.resources import CLUSTER_TAG, Transition
+from functions.domain.policy.policy import Policy
 from functions.reconcile.notify import PASS_TIMEOUT
 from functions.sweep import sweep
 from regrow.basics.errors import DeploymentError

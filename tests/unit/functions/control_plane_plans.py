@@ -7,13 +7,19 @@ from datetime import timedelta
 from typing import Any, Unpack
 
 from functions.control_planes.plans.control_plane import plan_control_plane
-from functions.domain.assess import assess
-from functions.domain.control_plane import ControlPlaneState
-from functions.domain.etcd import COMPONENTS, EtcdMember, MemberLink, StaticPod, StoredSnapshot
-from functions.domain.facts import Absent, Facts, Unknown
-from functions.domain.join_records import Admission
-from functions.domain.notice import Cause, Notice
-from functions.domain.resources import (
+from functions.domain.etcd.control_plane import ControlPlaneState
+from functions.domain.etcd.members import (
+    COMPONENTS,
+    EtcdMember,
+    MemberLink,
+    StaticPod,
+    StoredSnapshot,
+)
+from functions.domain.machine.assess import assess
+from functions.domain.machine.facts import Absent, Facts, Unknown
+from functions.domain.objects.join_records import Admission
+from functions.domain.objects.notice import Cause, Notice
+from functions.domain.objects.resources import (
     CONTROL_PLANE_LABEL,
     DRAINING_ANNOTATION,
     ROLE_TAG,

@@ -6,18 +6,24 @@ from dataclasses import replace
 
 import pytest
 
-from functions.domain.assess import assess
-from functions.domain.facts import Facts, Unknown
-from functions.domain.interruptions import cordon_blocker, workers_that_can_take_pods
-from functions.domain.notice import REBALANCE_VALID_FOR, SPOT_NOTICE, Cause, Notice, ScheduledEvent
-from functions.domain.policy import Policy, Rebalance
-from functions.domain.resources import (
+from functions.domain.machine.assess import assess
+from functions.domain.machine.facts import Facts, Unknown
+from functions.domain.machine.interruptions import cordon_blocker, workers_that_can_take_pods
+from functions.domain.objects.notice import (
+    REBALANCE_VALID_FOR,
+    SPOT_NOTICE,
+    Cause,
+    Notice,
+    ScheduledEvent,
+)
+from functions.domain.objects.resources import (
     CORDONED_ANNOTATION,
     DRAINING_ANNOTATION,
     NOTICE_ANNOTATION,
     InstanceId,
     Node,
 )
+from functions.domain.policy.policy import Policy, Rebalance
 from functions.reconcile.plan import Cordon, RecordRebalanceNotice, Step
 from functions.reconcile.planner import make_plan
 from tests.model.builders import (

@@ -9,7 +9,7 @@ from typing import Any
 import pytest
 from hypothesis import given
 
-from functions.domain.assess import (
+from functions.domain.machine.assess import (
     MIN_RECORD_AGE,
     NEW_INSTANCE_PERIOD,
     VerdictKind,
@@ -17,10 +17,17 @@ from functions.domain.assess import (
     missing_capacity,
     missing_readiness,
 )
-from functions.domain.facts import Absent, Facts, ManagedGroups, StoredState, Unknown
-from functions.domain.health import find_problem
-from functions.domain.notice import SPOT_NOTICE, Cause, Notice
-from functions.domain.resources import CLUSTER_TAG, ROLE_TAG, Instance, InstanceState, Node, Role
+from functions.domain.machine.facts import Absent, Facts, ManagedGroups, StoredState, Unknown
+from functions.domain.machine.health import find_problem
+from functions.domain.objects.notice import SPOT_NOTICE, Cause, Notice
+from functions.domain.objects.resources import (
+    CLUSTER_TAG,
+    ROLE_TAG,
+    Instance,
+    InstanceState,
+    Node,
+    Role,
+)
 from tests.model.builders import (
     NOW,
     ONE,

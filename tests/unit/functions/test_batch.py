@@ -14,8 +14,8 @@ from typing import Any
 import pytest
 
 from functions.batch import run_batch
-from functions.domain.requests import ALL_CONTROL_PLANES, ReconcileRequest
-from functions.domain.resources import InstanceId, Node
+from functions.domain.objects.requests import ALL_CONTROL_PLANES, ReconcileRequest
+from functions.domain.objects.resources import InstanceId, Node
 from functions.errors import ConfigurationError, RetryableError
 from functions.reconcile.message_hold import HELD_FOR, STEPS_BEGIN_WITHIN
 from functions.reconcile.plans.burst import CORDONS_TAKE

@@ -7,15 +7,15 @@ from dataclasses import replace
 
 import pytest
 
-from functions import setting_rows
+from functions import setting_defaults
 from functions.catalogue import GROUP_TAGS, SETTINGS
-from functions.domain.repair_policy import RepairAction, RepairPolicy, repair_policy_of
+from functions.domain.policy.repair_policy import RepairAction, RepairPolicy, repair_policy_of
 from functions.errors import ConfigurationError
 from functions.settings import Settings
 from lab.paths import CHECKOUT
 from tests.model.builders import REQUIRED_VARIABLES, group
 
-RENAMED = [pytest.param(row, id=row.name) for row in setting_rows.ALL if row.older_name]
+RENAMED = [pytest.param(row, id=row.name) for row in setting_defaults.ALL if row.older_name]
 # The manual may say in words that a setting has no default.
 NO_DEFAULT = ("none", "each pod's own", "all pods", "for ever")
 
@@ -42,7 +42,7 @@ def test_the_manual_has_every_setting_with_the_default_of_its_row() -> None:
         for name, default in zip(names.split(","), defaults.strip().split(", "), strict=True):
             page[name.strip(" `")] = "" if default in NO_DEFAULT else default
     rows = {name: one.default for one in SETTINGS for name in (one.name, one.older_name) if name}
-    assert page == rows, "docs/settings.md (left) must follow functions/setting_rows.py (right)"
+    assert page == rows, "docs/settings.md (left) must follow functions/setting_defaults.py (right)"
 
 
 def test_the_defaults_of_the_tags_repair_as_a_group_without_tags() -> None:

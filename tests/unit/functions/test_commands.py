@@ -15,9 +15,9 @@ import pytest
 
 from functions.admin import commands
 from functions.admin.commands import handle, handle_reading
-from functions.domain.facts import Pause
-from functions.domain.policy import Mode
-from functions.domain.resources import MODE_TAG, PAUSE_ANNOTATION, PAUSE_TAG, InstanceState
+from functions.domain.machine.facts import Pause
+from functions.domain.objects.resources import MODE_TAG, PAUSE_ANNOTATION, PAUSE_TAG, InstanceState
+from functions.domain.policy.policy import Mode
 from functions.errors import PermanentError, RefusedError, RetryableError
 from tests.faults.helpers.driving import run_for
 from tests.model.builders import CLUSTER, NOW, ONE, SETTINGS, TWO, WORKERS, case, machine, pause

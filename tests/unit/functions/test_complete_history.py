@@ -5,8 +5,8 @@ from datetime import timedelta
 
 import pytest
 
-from functions.domain.requests import ReconcileRequest
-from functions.domain.resources import InstanceState
+from functions.domain.objects.requests import ReconcileRequest
+from functions.domain.objects.resources import InstanceState
 from functions.errors import RetryableError
 from functions.reconcile.execute import time_for_step
 from functions.reconcile.instance_pass import run_pass

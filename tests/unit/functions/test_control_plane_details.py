@@ -13,22 +13,14 @@ from typing import Any
 import pytest
 
 from functions.control_planes.plans.control_plane import needs_pass, plan_orphan, plan_snapshot
-from functions.domain.assess import assess
-from functions.domain.control_plane import ControlPlaneState
-from functions.domain.etcd import COMPONENTS, Etcd, EtcdMember, StaticPod, StoredSnapshot
-from functions.domain.facts import Absent, Facts
-from functions.domain.join_records import Admission
-from functions.domain.notice import SPOT_NOTICE, Cause, Notice
-from functions.domain.policy import Policy
-from functions.domain.quorum import best_new_leader
-from functions.domain.repair_policy import (
-    REPAIR_SILENT_TAG,
-    FailedStatusCheck,
-    RepairAction,
-    RepairAttempt,
-    RepairRecord,
-)
-from functions.domain.resources import (
+from functions.domain.etcd.control_plane import ControlPlaneState
+from functions.domain.etcd.members import COMPONENTS, Etcd, EtcdMember, StaticPod, StoredSnapshot
+from functions.domain.etcd.quorum import best_new_leader
+from functions.domain.machine.assess import assess
+from functions.domain.machine.facts import Absent, Facts
+from functions.domain.objects.join_records import Admission
+from functions.domain.objects.notice import SPOT_NOTICE, Cause, Notice
+from functions.domain.objects.resources import (
     CORDONED_ANNOTATION,
     DRAINING_ANNOTATION,
     GROUP_TAG,
@@ -40,6 +32,14 @@ from functions.domain.resources import (
     Node,
     Role,
     Target,
+)
+from functions.domain.policy.policy import Policy
+from functions.domain.policy.repair_policy import (
+    REPAIR_SILENT_TAG,
+    FailedStatusCheck,
+    RepairAction,
+    RepairAttempt,
+    RepairRecord,
 )
 from functions.reconcile.plan import (
     IMMEDIATELY,

@@ -18,16 +18,16 @@ from functions.control_planes.plans.control_plane import (
     plan_snapshot,
     urgency,
 )
-from functions.domain import quorum
-from functions.domain.assess import Verdict, VerdictKind
-from functions.domain.control_plane import ControlPlaneState
-from functions.domain.etcd import (
+from functions.domain.etcd import quorum
+from functions.domain.etcd.control_plane import ControlPlaneState
+from functions.domain.etcd.members import (
     Etcd,
     MemberLink,
     StoredSnapshot,
 )
-from functions.domain.facts import Facts, Unknown
-from functions.domain.resources import (
+from functions.domain.machine.assess import Verdict, VerdictKind
+from functions.domain.machine.facts import Facts, Unknown
+from functions.domain.objects.resources import (
     Role,
     Transition,
 )

@@ -11,7 +11,7 @@ from hypothesis import strategies as st
 
 from functions.admin.commands import handle
 from functions.admin.dead_letters import DeadLetter, Source, inspect, list_letters, redrive
-from functions.domain.requests import ALL_CONTROL_PLANES, ReconcileRequest
+from functions.domain.objects.requests import ALL_CONTROL_PLANES, ReconcileRequest
 from functions.errors import RetryableError
 from tests.faults.helpers.driving import one_pass
 from tests.model.builders import NOW, ONE, SETTINGS, TWO

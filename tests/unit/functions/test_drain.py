@@ -11,7 +11,12 @@ from datetime import timedelta
 
 import pytest
 
-from functions.domain.resources import CORDONED_ANNOTATION, DRAINING_ANNOTATION, InstanceState, Pod
+from functions.domain.objects.resources import (
+    CORDONED_ANNOTATION,
+    DRAINING_ANNOTATION,
+    InstanceState,
+    Pod,
+)
 from functions.reconcile.execute import execute
 from functions.reconcile.plan import SOON, Cordon, Evict, Plan
 from functions.reconcile.ports import BlockedPod

@@ -8,8 +8,8 @@ from dataclasses import replace
 
 import pytest
 
-from functions.domain.policy import Mode
-from functions.domain.requests import ReconcileRequest
+from functions.domain.objects.requests import ReconcileRequest
+from functions.domain.policy.policy import Mode
 from functions.errors import ConfigurationError, RetryableError
 from functions.events.intake import enqueue_passes
 from functions.reconcile.early_cordon import cordon_early

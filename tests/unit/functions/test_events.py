@@ -12,8 +12,8 @@ import pytest
 from hypothesis import example, given
 from hypothesis import strategies as st
 
-from functions.domain.requests import ALL_ZONES, ReconcileRequest
-from functions.domain.resources import instance_id
+from functions.domain.objects.requests import ALL_ZONES, ReconcileRequest
+from functions.domain.objects.resources import instance_id
 from functions.events.parse import EventRequest, IgnoredEvent, read_event, read_message
 from tests.model.builders import NOW
 from tests.model.samples import (

@@ -14,7 +14,12 @@ from typing import Any
 import pytest
 
 from functions.admin.commands import handle
-from functions.domain.resources import PAUSE_ANNOTATION, PAUSE_TAG, InstanceId, InstanceState
+from functions.domain.objects.resources import (
+    PAUSE_ANNOTATION,
+    PAUSE_TAG,
+    InstanceId,
+    InstanceState,
+)
 from functions.errors import RetryableError
 from functions.settings import Settings
 from tests.faults.helpers.driving import run_for

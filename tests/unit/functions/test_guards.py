@@ -11,15 +11,12 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from functions.domain import restrictions
-from functions.domain.assess import Verdict, VerdictKind, assess
-from functions.domain.circuit_breaker import (
-    CircuitBreaker,
-    ClusterHealth,
-    Limits,
-    leases_unreadable,
-)
-from functions.domain.facts import (
+from functions.domain.disruption.gate import Denial, Gate
+from functions.domain.disruption.other_workers import Workers
+from functions.domain.disruption.workloads import Workloads
+from functions.domain.machine import restrictions
+from functions.domain.machine.assess import Verdict, VerdictKind, assess
+from functions.domain.machine.facts import (
     UNTIL_CORRECTED,
     Absent,
     Facts,
@@ -27,19 +24,11 @@ from functions.domain.facts import (
     StoredState,
     Unknown,
 )
-from functions.domain.gate import Denial, Gate
-from functions.domain.interruptions import workers_that_can_take_pods
-from functions.domain.notice import Cause, Notice, ScheduledEvent
-from functions.domain.placement import Workers
-from functions.domain.policy import Mode, Policy
-from functions.domain.repair_policy import (
-    REPAIR_SILENT_TAG,
-    RepairAction,
-    RepairAttempt,
-    RepairRecord,
-)
-from functions.domain.requests import ALL_CONTROL_PLANES
-from functions.domain.resources import (
+from functions.domain.machine.interruptions import workers_that_can_take_pods
+from functions.domain.machine.restrictions import Restrictions
+from functions.domain.objects.notice import Cause, Notice, ScheduledEvent
+from functions.domain.objects.requests import ALL_CONTROL_PLANES
+from functions.domain.objects.resources import (
     CORDONED_ANNOTATION,
     DRAINING_ANNOTATION,
     Group,
@@ -47,8 +36,19 @@ from functions.domain.resources import (
     InstanceState,
     Role,
 )
-from functions.domain.restrictions import Restrictions
-from functions.domain.workloads import Workloads
+from functions.domain.policy.circuit_breaker import (
+    CircuitBreaker,
+    ClusterHealth,
+    Limits,
+    leases_unreadable,
+)
+from functions.domain.policy.policy import Mode, Policy
+from functions.domain.policy.repair_policy import (
+    REPAIR_SILENT_TAG,
+    RepairAction,
+    RepairAttempt,
+    RepairRecord,
+)
 from functions.reconcile.disruptions import disruption_of
 from functions.reconcile.guards import Refusal, guard
 from functions.reconcile.plan import (

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import pytest
 
-from functions.domain.assess import Verdict, VerdictKind, assess
-from functions.domain.facts import Absent, ManagedGroups
-from functions.domain.resources import Transition
+from functions.domain.machine.assess import Verdict, VerdictKind, assess
+from functions.domain.machine.facts import Absent, ManagedGroups
+from functions.domain.objects.resources import Transition
 from functions.reconcile.plan import Heartbeat
 from functions.reconcile.planner import plan_waiting
 from functions.reconcile.plans.hooks import heartbeats

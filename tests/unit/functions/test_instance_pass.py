@@ -8,10 +8,10 @@ from datetime import timedelta
 
 import pytest
 
-from functions.domain.assess import VerdictKind
-from functions.domain.facts import Phase, Unknown
-from functions.domain.requests import ReconcileRequest
-from functions.domain.resources import InstanceState
+from functions.domain.machine.assess import VerdictKind
+from functions.domain.machine.facts import Phase, Unknown
+from functions.domain.objects.requests import ReconcileRequest
+from functions.domain.objects.resources import InstanceState
 from functions.errors import ConfigurationError, RegrowError, RetryableError
 from functions.events.intake import enqueue_passes
 from functions.reconcile.decision import Decision, decide

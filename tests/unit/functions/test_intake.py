@@ -10,9 +10,9 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from functions.domain.notice import Cause, Notice
-from functions.domain.requests import QueuedRequest, ReconcileRequest
-from functions.domain.resources import InstanceId
+from functions.domain.objects.notice import Cause, Notice
+from functions.domain.objects.requests import QueuedRequest, ReconcileRequest
+from functions.domain.objects.resources import InstanceId
 from functions.errors import RegrowError, RetryableError
 from functions.events.intake import enqueue_passes
 from tests.model.builders import NOW

@@ -8,8 +8,8 @@ from typing import Unpack
 
 import pytest
 
-from functions.domain.facts import Facts, Unknown
-from functions.domain.interruptions import (
+from functions.domain.machine.facts import Facts, Unknown
+from functions.domain.machine.interruptions import (
     MAINTENANCE_WINDOW,
     cordon_blocker,
     early_drain_blocker,
@@ -17,9 +17,15 @@ from functions.domain.interruptions import (
     is_last_schedulable,
     workers_that_can_take_pods,
 )
-from functions.domain.notice import REBALANCE_VALID_FOR, SPOT_NOTICE, Cause, Notice, ScheduledEvent
-from functions.domain.policy import Policy
-from functions.domain.resources import CORDONED_ANNOTATION, NOTICE_ANNOTATION, Taint
+from functions.domain.objects.notice import (
+    REBALANCE_VALID_FOR,
+    SPOT_NOTICE,
+    Cause,
+    Notice,
+    ScheduledEvent,
+)
+from functions.domain.objects.resources import CORDONED_ANNOTATION, NOTICE_ANNOTATION, Taint
+from functions.domain.policy.policy import Policy
 from tests.model.builders import (
     NOW,
     ONE,

@@ -8,8 +8,8 @@ from datetime import timedelta
 
 import pytest
 
-from functions.domain.requests import ReconcileRequest
-from functions.domain.resources import NOTICE_ANNOTATION, InstanceState
+from functions.domain.objects.requests import ReconcileRequest
+from functions.domain.objects.resources import NOTICE_ANNOTATION, InstanceState
 from functions.errors import RetryableError
 from functions.reconcile.instance_pass import run_pass
 from functions.reconcile.last_pods import BEGINS_WITHIN, LONGEST_STAY, MAX_HELD_MACHINES

@@ -8,12 +8,10 @@ from typing import Any, Unpack
 
 import pytest
 
-from functions.domain.assess import Verdict, VerdictKind, assess
-from functions.domain.drain_policy import DrainPolicy, OnDeadline
-from functions.domain.facts import Absent, Facts, Unknown
-from functions.domain.notice import REBALANCE_VALID_FOR, SPOT_NOTICE, Cause, Notice
-from functions.domain.policy import Policy
-from functions.domain.resources import (
+from functions.domain.machine.assess import Verdict, VerdictKind, assess
+from functions.domain.machine.facts import Absent, Facts, Unknown
+from functions.domain.objects.notice import REBALANCE_VALID_FOR, SPOT_NOTICE, Cause, Notice
+from functions.domain.objects.resources import (
     CORDONED_ANNOTATION,
     DRAINING_ANNOTATION,
     NOTICE_ANNOTATION,
@@ -22,6 +20,8 @@ from functions.domain.resources import (
     Pod,
     Target,
 )
+from functions.domain.policy.drain_policy import DrainPolicy, OnDeadline
+from functions.domain.policy.policy import Policy
 from functions.reconcile.plan import (
     IMMEDIATELY,
     LATER,
@@ -44,7 +44,7 @@ from functions.reconcile.plans.drain import (
     DrainSchedule,
     drain_schedule,
 )
-from functions.reconcile.plans.pod_eviction import CORDON_HOLDS_AFTER
+from functions.reconcile.plans.eviction_order import CORDON_HOLDS_AFTER
 from tests.model.builders import (
     NOW,
     ONE,

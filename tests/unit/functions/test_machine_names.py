@@ -9,8 +9,8 @@ import pytest
 
 from functions.admin.commands import handle
 from functions.admin.machine_names import find_machine
-from functions.domain.facts import InstanceRecord
-from functions.domain.resources import GROUP_TAG, Role
+from functions.domain.machine.facts import InstanceRecord
+from functions.domain.objects.resources import GROUP_TAG, Role
 from functions.errors import PermanentError, RefusedError, RetryableError
 from tests.model.builders import CLUSTER, NOW, ONE, SETTINGS, TWO, WORKERS, instance, machine, node
 from tests.model.fakes import desk_of, outside_of

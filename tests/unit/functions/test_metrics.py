@@ -7,7 +7,7 @@ from datetime import timedelta
 
 import pytest
 
-from functions.domain.resources import InstanceState
+from functions.domain.objects.resources import InstanceState
 from functions.errors import RetryableError
 from functions.settings import Settings
 from functions.sweep.sweep import run_sweep

@@ -6,11 +6,11 @@ from datetime import timedelta
 
 import pytest
 
-from functions.domain.assess import NEW_INSTANCE_PERIOD, Verdict, VerdictKind, assess
-from functions.domain.facts import Absent, Facts, ManagedGroups
-from functions.domain.policy import Mode, Policy
-from functions.domain.requests import ALL_CONTROL_PLANES
-from functions.domain.resources import MODE_TAG, InstanceState, Role, Transition
+from functions.domain.machine.assess import NEW_INSTANCE_PERIOD, Verdict, VerdictKind, assess
+from functions.domain.machine.facts import Absent, Facts, ManagedGroups
+from functions.domain.objects.requests import ALL_CONTROL_PLANES
+from functions.domain.objects.resources import MODE_TAG, InstanceState, Role, Transition
+from functions.domain.policy.policy import Mode, Policy
 from functions.reconcile.guards import Refusal, guard
 from functions.reconcile.plan import (
     LATER,

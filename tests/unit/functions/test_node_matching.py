@@ -11,10 +11,10 @@ from typing import Any
 
 import pytest
 
-from functions.domain.assess import VerdictKind, assess
-from functions.domain.facts import Absent, Unknown
-from functions.domain.node_matching import match_nodes, writes
-from functions.domain.resources import Instance, InstanceState, Node
+from functions.domain.machine.assess import VerdictKind, assess
+from functions.domain.machine.facts import Absent, Unknown
+from functions.domain.machine.node_matching import match_nodes, writes
+from functions.domain.objects.resources import Instance, InstanceState, Node
 from functions.reconcile.observe import read_facts
 from tests.model.builders import (
     CLUSTER,

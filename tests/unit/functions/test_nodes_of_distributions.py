@@ -5,9 +5,9 @@ from __future__ import annotations
 import pytest
 
 from functions.clients.kubernetes_api import node_of
-from functions.domain.assess import VerdictKind, assess
-from functions.domain.node_matching import match_nodes
-from functions.domain.resources import InstanceState
+from functions.domain.machine.assess import VerdictKind, assess
+from functions.domain.machine.node_matching import match_nodes
+from functions.domain.objects.resources import InstanceState
 from tests.model.builders import ONE, TWO, facts, instance, memory, record
 
 HOST = "ip-10-77-1-1"

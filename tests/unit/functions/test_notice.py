@@ -8,7 +8,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from functions.domain.notice import (
+from functions.domain.objects.notice import (
     REBALANCE_VALID_FOR,
     SPOT_NOTICE,
     SPOT_OVERDUE_AFTER,

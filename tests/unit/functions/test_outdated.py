@@ -7,10 +7,21 @@ from datetime import timedelta
 
 import pytest
 
-from functions.domain.facts import Unknown
-from functions.domain.outdated import Launch, Launches, Outdated, OutdatedBy, outdated_machines
-from functions.domain.renewal_tags import MAX_AGE_TAG
-from functions.domain.resources import GroupInstance, Instance, InstanceState, TemplateVersion
+from functions.domain.disruption.outdated import (
+    Launch,
+    Launches,
+    Outdated,
+    OutdatedBy,
+    outdated_machines,
+)
+from functions.domain.machine.facts import Unknown
+from functions.domain.objects.resources import (
+    GroupInstance,
+    Instance,
+    InstanceState,
+    TemplateVersion,
+)
+from functions.domain.policy.renewal_tags import MAX_AGE_TAG
 from tests.model.builders import NOW, ONE, group, instance, member
 
 INSTANCE = replace(instance(), instance_type="m7i.large")

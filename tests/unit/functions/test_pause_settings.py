@@ -13,16 +13,16 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from functions.domain.assess import assess
-from functions.domain.facts import UNTIL_CORRECTED, Absent, Facts, Pause, Unknown
-from functions.domain.pause_settings import (
+from functions.domain.machine.assess import assess
+from functions.domain.machine.facts import UNTIL_CORRECTED, Absent, Facts, Pause, Unknown
+from functions.domain.machine.pause_settings import (
     LONGEST_PAUSE,
     invalid_pauses,
     is_paused_by_annotation,
     pauses_from_tags,
     pauses_of,
 )
-from functions.domain.resources import PAUSE_ANNOTATION, PAUSE_TAG, Instance, InstanceState
+from functions.domain.objects.resources import PAUSE_ANNOTATION, PAUSE_TAG, Instance, InstanceState
 from functions.reconcile.guards import guard
 from functions.reconcile.plan import Plan, RemoveMarks
 from functions.reconcile.planner import make_plan

@@ -1,120 +1,104 @@
-"""Selectors, tolerations and local volumes mean what they mean to the scheduler."""
+"""Whether a pod has a place on another Node, and what it lacks."""
 
 from dataclasses import replace
-from itertools import combinations, permutations
+from datetime import timedelta
 
 import pytest
 
-from functions.domain.node_selectors import NAME_FIELD, NodeSelector, Requirement
-from functions.domain.placement import Workers, fits
-from functions.domain.resources import Pod, Taint, Toleration
-from functions.domain.volumes import Volume, holders
-from functions.domain.workloads import Workloads
-from tests.model.builders import ONE, TWO, node
+from functions.domain.disruption.placement import Room
+from functions.domain.machine.unplaced_pods import DrainRecord, Fate, Lack, Places, Turn
+from functions.domain.objects.node_selectors import HOSTNAME_LABEL, Requirement
+from functions.domain.objects.pod_needs import AntiAffinity, HostPort
+from functions.domain.objects.resources import Pod
+from tests.model.builders import NOW, ONE, TWO, node
 
-POD = Pod("db", "db-0", "uid", False, claims=("db/data",))
-ZONE = "topology.kubernetes.io/zone"
+GIB = 2**30 * 1000
+OWN = node(ONE)
+OTHER = node(TWO, labels={HOSTNAME_LABEL: TWO})
+OTHER = replace(OTHER, allocatable={"cpu": 4000, "memory": 8 * GIB, "pods": 3000})
+APART = (AntiAffinity(HOSTNAME_LABEL, (Requirement("app", "In", ("db",)),)),)
+DB = {"labels": {"app": "db"}}
+
+
+def pod(name, **more):
+    return replace(Pod("shop", name, name, False, owner=name, ready=True), **more)
+
+
+def cpu(amount, **more):
+    return {"requests": {"cpu": amount}, **more}
+
+
+def lacks(pods, there=()):
+    room = Room((OTHER,), nodes={TWO: OTHER}, pods={TWO: tuple(there)})
+    return [lack.reason for lack in room.places(OWN, pods).lacks.values()]
 
 
 @pytest.mark.parametrize(
-    ("key", "operator", "values", "matches"),
+    ("own", "in_the_way", "harmless", "lack"),
     [
-        ("gpus", "In", ("4", "8"), True),
-        ("gpus", "In", ("8",), False),
-        ("gpus", "NotIn", ("4",), False),
-        ("other", "NotIn", ("4",), True),
-        ("gpus", "Exists", (), True),
-        ("other", "Exists", (), False),
-        ("other", "DoesNotExist", (), True),
-        ("gpus", "Gt", ("3",), True),
-        ("gpus", "Gt", ("4",), False),
-        ("gpus", "Lt", ("10",), True),
-        ("gpus", "Lt", ("many",), False),
-        ("other", "Lt", ("10",), False),
-        ("gpus", "Near", ("4",), False),
-        (NAME_FIELD, "In", ("web-1",), True),
+        (cpu(3000), cpu(2800), cpu(1000), f"needs 3 CPUs; the most free is 1.2 on {TWO}"),
+        (cpu(3000), cpu(2000), cpu(2000, priority=-1), "needs 3 CPUs"),
+        (cpu(3000), cpu(2000), cpu(2000, finished=True), "needs 3 CPUs"),
+        ({"requests": {"memory": 6 * GIB}}, {"requests": {"memory": 4 * GIB}}, {}, "6 GiB of"),
+        (
+            {"host_ports": (HostPort(80),)},
+            {"host_ports": (HostPort(80, address="10.0.0.1"),)},
+            {"host_ports": (HostPort(80, "UDP"),)},
+            "the host port 80",
+        ),
+        ({"anti_affinity": APART}, DB, {}, "anti-affinity"),
+        (DB, {"anti_affinity": APART}, DB, "anti-affinity"),
     ],
 )
-def test_each_operator_matches_as_in_kubernetes(key, operator, values, matches):
-    assert Requirement(key, operator, values).matches("web-1", {"gpus": "4"}) is matches
+def test_a_neighbour_can_take_the_place_of_a_pod(own, in_the_way, harmless, lack):
+    (found,) = lacks([pod("own", **own)], [pod("other", **in_the_way)])
+    assert lack in found
+    assert lacks([pod("own", **own)], [pod("other", **harmless)]) == []
 
 
-def test_one_whole_term_is_enough_and_an_empty_one_admits_nothing():
-    yes, no = Requirement("a", "Exists"), Requirement("b", "Exists")
-    admits = {((yes, no), (yes,)): True, ((yes, no),): False, ((),): False, (): False}
-    assert {terms: NodeSelector(terms).admits("n", {"a": ""}) for terms in admits} == admits
+@pytest.mark.parametrize(("count", "without"), [(3, 0), (4, 1)])
+def test_a_node_takes_no_more_pods_than_its_limit(count, without):
+    assert len(lacks([pod(f"web-{number}") for number in range(count)])) == without
+
+
+@pytest.mark.parametrize(("amount", "without"), [(2000, 0), (2001, 1)])
+def test_two_pods_do_not_get_the_same_room(amount, without):
+    assert len(lacks([pod(name, **cpu(amount)) for name in "ab"])) == without
+
+
+@pytest.mark.parametrize(("is_ready", "without"), [(False, 0), (True, 1)])
+def test_a_pod_that_is_not_ready_has_nothing_to_lose(is_ready, without):
+    assert len(lacks([pod("own", requests={"nvidia.com/gpu": 1000}, ready=is_ready)])) == without
 
 
 @pytest.mark.parametrize(
-    ("toleration", "tolerates"),
+    ("fate", "without_place", "unread"),
     [
-        (Toleration("pool", value="db"), True),
-        (Toleration("pool"), True),
-        (Toleration(""), True),
-        (Toleration("pool", value="web"), False),
-        (Toleration("pool", "NoExecute"), False),
+        (Fate.STAYS, Turn.WAITS, Turn.WAITS),
+        (Fate.REPLACED, Turn.WAITS, Turn.WAITS),
+        (Fate.STARTS_NO_PODS, Turn.WAITS, Turn.WAITS),
+        (Fate.REBOOTED, Turn.LAST, Turn.WAITS),
+        (Fate.REBOOTED_BY_AWS, Turn.NEVER, Turn.NEVER),
+        (Fate.LOST, Turn.WAITS, Turn.NOW),
+        (Fate.LOST_NOW, Turn.NOW, Turn.NOW),
     ],
 )
-def test_a_toleration_must_match_the_key_the_value_and_the_effect(toleration, tolerates):
-    taints = (Taint("pool", "NoSchedule", "db"), Taint("old", "PreferNoSchedule"))
-    assert fits(replace(POD, tolerations=(toleration,)), node(taints=taints)) is tolerates
+def test_the_fate_of_the_machine_decides_when_a_pod_goes(fate, without_place, unread):
+    own = pod("own")
+    answers = (Places(), Places({own.uid: Lack(own, "needs room")}), Places(unread="a timeout"))
+    assert [one.turn_of(own, fate)[0] for one in answers] == [Turn.NOW, without_place, unread]
 
 
 @pytest.mark.parametrize(
-    ("affinity", "other", "is_local"),
-    [
-        ({"openebs.io/nodeid": "a7"}, {}, True),
-        ({"openebs.io/nodeid": "a7", ZONE: "a"}, {}, True),
-        ({NAME_FIELD: ONE}, {}, True),
-        ({ZONE: "a"}, {}, False),
-        ({ZONE: "a", "kubernetes.io/os": "linux"}, {}, False),
-        ({"openebs.io/nodeid": "b2"}, {}, False),
-        ({"rack": "1"}, {"labels": {"rack": "1"}}, False),
-        ({"rack": "1"}, {"labels": {"rack": "1"}, "ready": False}, True),
-    ],
+    ("doubted_after", "joined_min", "holds"), [(NOW, -1, True), (NOW, 1, False), (None, 1, True)]
 )
-def test_a_volume_is_local_if_no_other_ready_node_can_use_it(affinity, other, is_local):
-    labels = {"openebs.io/nodeid": "a7", ZONE: "a", "kubernetes.io/os": "linux", "rack": "1"}
-    own, volume = node(ONE, labels=labels), Volume("db/data", NodeSelector.of_labels(affinity))
-    workloads = Workloads(Workers({}, {}, (own, node(TWO, **other))), {ONE: ()}, (volume,))
-    assert bool(workloads.local_volumes(ONE, own)) is is_local
+def test_a_new_node_ends_the_refusal_of_the_scheduler_once(doubted_after, joined_min, holds):
+    record = DrainRecord(ONE, refusals=(("web", "no Node"),), doubted_after=doubted_after)
+    joined = replace(OTHER, created_at=NOW + timedelta(minutes=joined_min))
+    assert bool(record.refusals_among([joined])) is holds
 
 
-def test_the_holders_of_a_volume_are_all_nodes_that_its_affinity_admits():
-    nodes = [
-        node(f"i-{one:017x}", labels={"pool": "db", "rack": str(one % 3), ZONE: "ab"[one % 2]})
-        for one in range(6)
-    ]
-    requirements = (
-        Requirement("pool", "In", ("db",)),
-        Requirement("rack", "In", ("0", "1", "gone")),
-        Requirement("rack", "NotIn", ("0",)),
-        Requirement("disk", "In", ("nvme",)),
-        Requirement(NAME_FIELD, "In", (nodes[1].name,)),
-        Requirement(ZONE, "In", ("a",)),
-    )
-    terms = list(permutations(requirements, 2))
-    affinities = [*combinations(terms, 1), *combinations(terms, 2)]
-    volumes = [Volume(f"db/{name}", NodeSelector(one)) for one in affinities for name in "ab"]
-    assert holders(volumes, nodes) == {
-        volume: {one.name for one in nodes if volume.admits(one)}
-        for volume in volumes
-        if volume.is_tied_to_nodes
-    }
-
-
-def test_a_volume_of_a_daemonset_is_local_if_another_pod_uses_it_too():
-    own, volume = node(ONE), Volume("db/data", NodeSelector.of_labels({NAME_FIELD: ONE}))
-    daemon = replace(POD, is_daemonset=True)
-    for pods, local in [((daemon,), []), ((daemon, POD), [volume])]:
-        workloads = Workloads(Workers({}, {}, (own,)), {ONE: pods}, (volume,))
-        assert workloads.local_volumes(ONE, own) == local
-
-
-@pytest.mark.parametrize(
-    ("at_once", "rivals", "has_place"), [(1, {TWO}, True), (2, set(), True), (2, {TWO}, False)]
-)
-def test_a_node_that_may_go_at_the_same_time_is_no_place(at_once, rivals, has_place):
-    nodes = {one: node(one) for one in (ONE, TWO)}
-    workers = Workers(nodes, {}, tuple(nodes.values()))
-    assert workers.has_place(POD, (), nodes[ONE], rivals, at_once) is has_place
+def test_a_stalled_repair_holds_other_drains_only_briefly():
+    record = DrainRecord(ONE, stopped_until=NOW, repair_stopped_until=NOW + timedelta(hours=6))
+    assert record.why_stopped(NOW, is_repair=True)
+    assert record.why_stopped(NOW, is_repair=False) is None

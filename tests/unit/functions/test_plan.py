@@ -9,13 +9,26 @@ from typing import Any, Unpack
 import pytest
 from hypothesis import assume, given, settings
 
-from functions.domain.assess import VerdictKind, assess
-from functions.domain.facts import Absent, Case, Facts, FailedLaunch, Phase, StoredState, Unknown
-from functions.domain.interruptions import effective_notice
-from functions.domain.join_records import Admission, JoinState
-from functions.domain.notice import REBALANCE_VALID_FOR, SPOT_NOTICE, Cause, Notice, ScheduledEvent
-from functions.domain.policy import Policy
-from functions.domain.resources import (
+from functions.domain.machine.assess import VerdictKind, assess
+from functions.domain.machine.facts import (
+    Absent,
+    Case,
+    Facts,
+    FailedLaunch,
+    Phase,
+    StoredState,
+    Unknown,
+)
+from functions.domain.machine.interruptions import effective_notice
+from functions.domain.objects.join_records import Admission, JoinState
+from functions.domain.objects.notice import (
+    REBALANCE_VALID_FOR,
+    SPOT_NOTICE,
+    Cause,
+    Notice,
+    ScheduledEvent,
+)
+from functions.domain.objects.resources import (
     CONTROL_PLANE_LABEL,
     CORDONED_ANNOTATION,
     DRAINING_ANNOTATION,
@@ -32,6 +45,7 @@ from functions.domain.resources import (
     Target,
     Transition,
 )
+from functions.domain.policy.policy import Policy
 from functions.reconcile.plan import (
     IMMEDIATELY,
     LATER,

@@ -2,7 +2,7 @@
 
 import pytest
 
-from functions.domain.printable import excerpt, quoted
+from functions.domain.objects.printable import excerpt, quoted
 
 
 def nested(depth):

@@ -8,10 +8,8 @@ from typing import Any
 import pytest
 
 from functions.control_planes.observe_etcd import control_plane_state, probe_for_explanation
-from functions.domain.facts import Case, Phase, Unknown
-from functions.domain.policy import Mode
-from functions.domain.renewal import Attempt, Evicted, Refresh, Renewal, Stage
-from functions.domain.resources import (
+from functions.domain.machine.facts import Case, Phase, Unknown
+from functions.domain.objects.resources import (
     DRAINING_ANNOTATION,
     MODE_TAG,
     OUTDATED_TAINT,
@@ -19,6 +17,8 @@ from functions.domain.resources import (
     Pod,
     Taint,
 )
+from functions.domain.policy.policy import Mode
+from functions.domain.policy.renewal import Attempt, Evicted, Refresh, Renewal, Stage
 from functions.reconcile.cluster_snapshot import read_cluster
 from functions.reconcile.plan import LATER, SOON
 from functions.renewal import control_planes, reading, rules, workers

@@ -8,7 +8,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from functions.domain.renewal_tags import (
+from functions.domain.policy.renewal_tags import (
     EXAMPLES,
     MAX_AGE_TAG,
     PERCENT_TAG,
@@ -16,7 +16,7 @@ from functions.domain.renewal_tags import (
     RenewalTags,
     read_renewal_tags,
 )
-from functions.domain.renewal_window import parse_window
+from functions.domain.policy.renewal_window import parse_window
 
 WEEKEND = "Sat Sun 02:00-06:00 Europe/Berlin"
 

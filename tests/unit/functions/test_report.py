@@ -12,10 +12,10 @@ from hypothesis import given
 from functions.admin.history import case_report
 from functions.admin.report import decision_report
 from functions.admin.shown import to_json_data
-from functions.domain.assess import VerdictKind, assess
-from functions.domain.facts import Absent, Facts, Unknown
-from functions.domain.join_records import JoinState
-from functions.domain.resources import InstanceState
+from functions.domain.machine.assess import VerdictKind, assess
+from functions.domain.machine.facts import Absent, Facts, Unknown
+from functions.domain.objects.join_records import JoinState
+from functions.domain.objects.resources import InstanceState
 from functions.reconcile.decision import Decision
 from functions.reconcile.guards import Refusal
 from functions.reconcile.planner import make_plan

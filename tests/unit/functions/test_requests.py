@@ -11,8 +11,8 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from functions.domain.requests import COARSE_TICK_FROM, TICK, ReconcileRequest, next_tick
-from functions.domain.resources import InstanceId
+from functions.domain.objects.requests import COARSE_TICK_FROM, TICK, ReconcileRequest, next_tick
+from functions.domain.objects.resources import InstanceId
 from functions.errors import PermanentError
 from tests.model.builders import NOW, ONE, TWO, machine
 

@@ -6,10 +6,10 @@ from datetime import timedelta
 
 import pytest
 
-from functions.domain.circuit_breaker import Limits
-from functions.domain.drain_policy import DrainPolicy, OnDeadline, PodRule
-from functions.domain.policy import Policy, Rebalance
-from functions.domain.repair_policy import RepairAction, RepairPolicy, RepairStep
+from functions.domain.policy.circuit_breaker import Limits
+from functions.domain.policy.drain_policy import DrainPolicy, OnDeadline, PodRule
+from functions.domain.policy.policy import Policy, Rebalance
+from functions.domain.policy.repair_policy import RepairAction, RepairPolicy, RepairStep
 from functions.errors import ConfigurationError
 from functions.settings import Settings
 from tests.model.builders import REQUIRED_VARIABLES

@@ -12,8 +12,8 @@ from typing import get_args
 import pytest
 
 from functions.admin.shown import FACTS, STEPS, to_json_data
-from functions.domain.facts import Absent, Case, Phase, Unknown
-from functions.domain.resources import InstanceId, Role
+from functions.domain.machine.facts import Absent, Case, Phase, Unknown
+from functions.domain.objects.resources import InstanceId, Role
 from functions.reconcile import plan
 
 SHOWN = {**FACTS, **STEPS}

@@ -3,7 +3,7 @@
 from typing import get_args
 
 from functions import stored_names
-from functions.domain.assess import VerdictKind
+from functions.domain.machine.assess import VerdictKind
 from functions.reconcile.plan import Step
 
 

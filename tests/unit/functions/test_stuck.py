@@ -11,9 +11,9 @@ from typing import Any
 
 import pytest
 
-from functions.domain.facts import Phase
-from functions.domain.join_records import JoinState
-from functions.domain.resources import (
+from functions.domain.machine.facts import Phase
+from functions.domain.objects.join_records import JoinState
+from functions.domain.objects.resources import (
     CLUSTER_TAG,
     DRAINING_ANNOTATION,
     ROLE_TAG,

@@ -8,16 +8,13 @@ from typing import Any
 
 import pytest
 
-from functions.domain.circuit_breaker import OPEN_FOR, CircuitBreaker
-from functions.domain.facts import Phase, Unknown
-from functions.domain.health import agent_silent_since
-from functions.domain.join_records import JoinState
-from functions.domain.notice import Cause, Notice, ScheduledEvent
-from functions.domain.policy import Mode
-from functions.domain.repair_policy import RepairRecord
-from functions.domain.requests import ALL_CONTROL_PLANES, ReconcileRequest
-from functions.domain.requests import ALL_CONTROL_PLANES as LINE
-from functions.domain.resources import (
+from functions.domain.machine.facts import Phase, Unknown
+from functions.domain.machine.health import agent_silent_since
+from functions.domain.objects.join_records import JoinState
+from functions.domain.objects.notice import Cause, Notice, ScheduledEvent
+from functions.domain.objects.requests import ALL_CONTROL_PLANES, ReconcileRequest
+from functions.domain.objects.requests import ALL_CONTROL_PLANES as LINE
+from functions.domain.objects.resources import (
     AGENT_CONDITIONS,
     CLUSTER_TAG,
     CONTROL_PLANE_LABEL,
@@ -33,6 +30,9 @@ from functions.domain.resources import (
     Node,
     Role,
 )
+from functions.domain.policy.circuit_breaker import OPEN_FOR, CircuitBreaker
+from functions.domain.policy.policy import Mode
+from functions.domain.policy.repair_policy import RepairRecord
 from functions.errors import ConfigurationError, RetryableError
 from functions.reconcile.cluster_snapshot import ClusterSnapshot, instance_health_of
 from functions.reconcile.observe import readiness

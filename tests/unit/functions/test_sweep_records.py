@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from datetime import timedelta
 
-from functions.domain.resources import Role
+from functions.domain.objects.resources import Role
 from functions.sweep.sweep import RECORDS_A_SWEEP, run_sweep
 from tests.model.builders import NOW, SETTINGS, machine, record
 from tests.model.fakes import outside_of

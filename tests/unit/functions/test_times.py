@@ -7,10 +7,10 @@ from datetime import timedelta
 from hypothesis import given
 from hypothesis import strategies as st
 
-from functions.domain.assess import Verdict, VerdictKind
-from functions.domain.drain_policy import DrainPolicy, OnDeadline
-from functions.domain.notice import Cause, Notice
-from functions.domain.policy import Policy
+from functions.domain.machine.assess import Verdict, VerdictKind
+from functions.domain.objects.notice import Cause, Notice
+from functions.domain.policy.drain_policy import DrainPolicy, OnDeadline
+from functions.domain.policy.policy import Policy
 from functions.reconcile.plans.drain import INTERRUPTION_MARGIN, DrainSchedule, drain_schedule
 from tests.model.builders import NOW, ONE, group, member
 

@@ -14,11 +14,19 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from functions.domain.alert_texts import KEEP_CONTROL_PLANE
-from functions.domain.assess import VerdictKind, assess
-from functions.domain.facts import Absent, Facts, Unknown
-from functions.domain.health import LEASE_TIMEOUT
-from functions.domain.repair_policy import (
+from functions.domain.alerts.alert_texts import KEEP_CONTROL_PLANE
+from functions.domain.machine.assess import VerdictKind, assess
+from functions.domain.machine.facts import Absent, Facts, Unknown
+from functions.domain.machine.health import LEASE_TIMEOUT
+from functions.domain.objects.resources import (
+    CLUSTER_TAG,
+    ROLE_TAG,
+    STANDALONE,
+    Instance,
+    Node,
+    Role,
+)
+from functions.domain.policy.repair_policy import (
     FORGET_ATTEMPTS_AFTER,
     REPAIR_SILENT_TAG,
     SILENT_AFTER_TAG,
@@ -30,7 +38,6 @@ from functions.domain.repair_policy import (
     next_repair,
     repair_policy_of,
 )
-from functions.domain.resources import CLUSTER_TAG, ROLE_TAG, STANDALONE, Instance, Node, Role
 from functions.reconcile.plan import (
     LATER,
     AlertUnrepairable,

@@ -8,12 +8,12 @@ from typing import Unpack
 
 import pytest
 
-from functions.domain.assess import INVITATION_GRACE, VerdictKind, assess
-from functions.domain.facts import Absent, Facts, Phase
-from functions.domain.join_records import Invitation, JoinState
-from functions.domain.notice import Cause, Notice
-from functions.domain.policy import Policy
-from functions.domain.resources import CLUSTER_TAG, ROLE_TAG, STANDALONE, InstanceState
+from functions.domain.machine.assess import INVITATION_GRACE, VerdictKind, assess
+from functions.domain.machine.facts import Absent, Facts, Phase
+from functions.domain.objects.join_records import Invitation, JoinState
+from functions.domain.objects.notice import Cause, Notice
+from functions.domain.objects.resources import CLUSTER_TAG, ROLE_TAG, STANDALONE, InstanceState
+from functions.domain.policy.policy import Policy
 from functions.reconcile.plan import AlertLaunchFailed, AlertNotReplaced, CloseCase, RevokeJoinToken
 from functions.reconcile.planner import make_plan
 from tests.model.builders import (

@@ -8,9 +8,9 @@ from typing import Any
 
 import pytest
 
-from lab.pages.limits import PAGE, with_limits
 from regrow.basics.errors import DeploymentError
 from regrow.deploy.monitoring.limits import Limit, changed_of_machines, read_limits
+from tools.pages.limits import PAGE, with_limits
 
 
 def changed(tmp_path: Path, changes: Any) -> dict[str, Limit]:
@@ -110,4 +110,4 @@ def test_a_file_that_is_not_json_is_refused(tmp_path: Path) -> None:
 
 def test_the_page_shows_the_current_limits() -> None:
     page = PAGE.read_text()
-    assert page == with_limits(page), "run python -m lab.pages.limits"
+    assert page == with_limits(page), "run python -m tools.pages.limits"

@@ -5,7 +5,7 @@ from typing import Any
 
 import pytest
 
-from functions.domain.snapshots import blames_disk, blames_snapshot
+from functions.domain.etcd.snapshots import blames_disk, blames_snapshot
 from infra.node.base.failures import NodeError, UnfinishedError
 from infra.node.etcd_data.member_data import EtcdData
 from infra.node.etcd_data.snapshots import DatabaseStatus

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from functions.domain.resources import DRIFT
+from functions.domain.objects.resources import DRIFT
 from infra.node.agent import conditions, drift
 from infra.node.image.prepare_image import BRIDGED, MODULES
 from infra.node.image.requirements import IP_FORWARD

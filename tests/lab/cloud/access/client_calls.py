@@ -24,17 +24,17 @@ from functions.clients.queues import QueuesClient
 from functions.clients.sns import AlertsClient
 from functions.clients.table.state_store import StateStore
 from functions.clients.zonal_shifts import ZonalShiftsClient
-from functions.domain.alerts import AlertAttributes, PendingAlert
-from functions.domain.circuit_breaker import CircuitBreaker
-from functions.domain.etcd import StoredSnapshot
-from functions.domain.facts import Case, FailedLaunch, InstanceRecord, Pause, Phase
-from functions.domain.join_records import Admission, Approval, Invitation, JoinState
-from functions.domain.membership import NEVER, Membership
-from functions.domain.renewal import Evicted, Renewal, RenewalRequest, Stage
-from functions.domain.repair_policy import RepairRecord
-from functions.domain.requests import QueuedRequest, ReconcileRequest
-from functions.domain.resources import CLUSTER_TAG, Group, InstanceId, Role, Transition
-from functions.domain.saved_volumes import CLAIMS_TAG, SavedVolumes
+from functions.domain.alerts.messages import AlertAttributes, PendingAlert
+from functions.domain.disruption.saved_volumes import CLAIMS_TAG, SavedVolumes
+from functions.domain.etcd.members import StoredSnapshot
+from functions.domain.etcd.membership import NEVER, Membership
+from functions.domain.machine.facts import Case, FailedLaunch, InstanceRecord, Pause, Phase
+from functions.domain.objects.join_records import Admission, Approval, Invitation, JoinState
+from functions.domain.objects.requests import QueuedRequest, ReconcileRequest
+from functions.domain.objects.resources import CLUSTER_TAG, Group, InstanceId, Role, Transition
+from functions.domain.policy.circuit_breaker import CircuitBreaker
+from functions.domain.policy.renewal import Evicted, Renewal, RenewalRequest, Stage
+from functions.domain.policy.repair_policy import RepairRecord
 from functions.errors import RetryableError
 from functions.join.bootstrap_token import generate_token
 from functions.join.bundle import ApiServer, JoinBundle

@@ -7,7 +7,7 @@ from dataclasses import replace
 
 import pytest
 
-from functions.domain.resources import VERSION_TAG
+from functions.domain.objects.resources import VERSION_TAG
 from lab.cloud import extension
 from lab.cloud.account import add_nat_gateway
 from lab.cloud.balancing import balancer_api

@@ -12,7 +12,7 @@ from typing import Any
 
 import pytest
 
-from functions.domain.lasting_snapshots import LASTING_PREFIX, lasting_key
+from functions.domain.etcd.lasting_snapshots import LASTING_PREFIX, lasting_key
 from regrow.aws.backups import authorities_path, key_alias, what_stays
 from regrow.aws.journals import with_journals
 from regrow.cluster.create.creating import make_stacks

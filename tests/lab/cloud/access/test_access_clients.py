@@ -7,8 +7,8 @@ from typing import Any
 
 import pytest
 
-from functions.domain.facts import Absent
-from functions.domain.resources import Instance, Role
+from functions.domain.machine.facts import Absent
+from functions.domain.objects.resources import Instance, Role
 from functions.errors import ConfigurationError
 from functions.join.bootstrap_token import generate_token
 from functions.join.bundle import JoinBundle

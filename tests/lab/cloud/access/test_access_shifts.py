@@ -11,10 +11,10 @@ import pytest
 from functions.clients.autoscaling import AutoScalingClient
 from functions.clients.table.state_store import StateStore
 from functions.clients.zonal_shifts import ZonalShiftsClient
-from functions.domain.confirmed_conditions import ConditionRecord, Stop
-from functions.domain.resources import InstanceId
-from functions.domain.sandboxes import SandboxFailure
-from functions.domain.zones import Impairment, ShiftKind, Swap, ZonalShift, ZoneRecord
+from functions.domain.disruption.zones import Impairment, ShiftKind, Swap, ZonalShift, ZoneRecord
+from functions.domain.machine.confirmed_conditions import ConditionRecord, Stop
+from functions.domain.machine.sandboxes import SandboxFailure
+from functions.domain.objects.resources import InstanceId
 from functions.errors import ConfigurationError, ConflictError
 from regrow.deploy.zone_rights import zone_rights_changes
 from regrow.existing.group_tags import shift_changes

@@ -10,7 +10,7 @@ from urllib.request import urlopen
 import pytest
 
 from functions.clients.ec2 import Ec2Client
-from functions.domain.resources import InstanceId
+from functions.domain.objects.resources import InstanceId
 from functions.errors import RetryableError
 from lab.cloud.access.gate import THROTTLING_PATH
 from lab.cloud.delays import Delays

@@ -13,7 +13,7 @@ import boto3
 import pytest
 import yaml
 
-from functions.domain.resources import VERSION_TAG
+from functions.domain.objects.resources import VERSION_TAG
 from lab.cloud import extension
 from lab.releases import RELEASED
 from regrow.aws import image_features, kms_keys

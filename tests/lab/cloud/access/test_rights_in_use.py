@@ -17,13 +17,12 @@ from functions.clients.dead_letters import DeadLettersClient
 from functions.clients.join_functions import JoinFunctionsClient
 from functions.clients.remediate_function import RemediateFunctionClient
 from functions.clients.ssm_commands import SsmCommandsClient
-from functions.domain.requests import QueuedRequest, ReconcileRequest
-from functions.domain.resources import InstanceId, Transition
+from functions.domain.objects.requests import QueuedRequest, ReconcileRequest
+from functions.domain.objects.resources import InstanceId, Transition
 from functions.errors import ConfigurationError, PermanentError, RetryableError
 from functions.reconcile.message_hold import HELD_FOR
 from infra.node.base.signing import Credentials
 from lab.cloud.access import trail
-from lab.pages.rights import of_roles
 from tests.lab.cloud.access.account import CLUSTER, Account
 from tests.lab.cloud.access.client_calls import (
     CALLS,
@@ -36,6 +35,7 @@ from tests.lab.cloud.access.client_calls import (
 from tests.lab.cloud.commands.played import PlayedAgent
 from tests.lab.cloud.machines.rig import eventually
 from tests.unit.deploy.roles import OF_LAMBDA
+from tools.pages.rights import of_roles
 
 __all__ = ["_published"]
 CLASSIC = "classic"

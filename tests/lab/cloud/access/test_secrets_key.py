@@ -19,9 +19,9 @@ from regrow.basics.errors import DeploymentError
 from regrow.deploy.key_removal import key_removals
 from regrow.deploy.moving_secrets import new_identities
 from regrow.deploy.previous import PreviousDeployment
+from regrow.deploy.secret_readers import exposures
 from regrow.deploy.secrets_key import CREATE, SecretsKey, stores_secrets
 from regrow.deploy.settings import EKS_CLUSTER
-from regrow.secret_readers import exposures
 from tests.lab.cloud.access.account import (
     ACCOUNT,
     CLUSTER,

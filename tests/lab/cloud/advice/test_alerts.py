@@ -11,10 +11,11 @@ import pytest
 from functions.clients.autoscaling import AutoScalingClient
 from functions.clients.ec2 import Ec2Client
 from functions.clients.sns import AlertsClient
-from functions.domain import alert_texts, restrictions
-from functions.domain.printable import command_line
-from functions.domain.resources import Instance, InstanceId, InstanceState
-from functions.domain.standalone import REBOOT_TAG
+from functions.domain.alerts import alert_texts
+from functions.domain.disruption.standalone import REBOOT_TAG
+from functions.domain.machine import restrictions
+from functions.domain.objects.printable import command_line
+from functions.domain.objects.resources import Instance, InstanceId, InstanceState
 from functions.join.token_decision import _metadata_problem
 from functions.sweep.group_setup import hook_finding
 from functions.sweep.stuck import _by_force

@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from functions.clients.load_balancing import LoadBalancingClient
-from functions.domain.resources import InstanceId, Target
+from functions.domain.objects.resources import InstanceId, Target
 from functions.errors import ConfigurationError
 
 ONE, TWO = InstanceId("i-00000000000000001"), InstanceId("i-00000000000000002")

@@ -9,8 +9,8 @@ from typing import Any
 
 import pytest
 
-from functions.domain.requests import ReconcileRequest
-from functions.domain.resources import Transition
+from functions.domain.objects.requests import ReconcileRequest
+from functions.domain.objects.resources import Transition
 from functions.events.parse import IgnoredEvent, read_message
 from tests.lab.cloud.functions.local_aws import LocalAws, eventually, make_subnet
 from tests.model.builders import ENVIRONMENT

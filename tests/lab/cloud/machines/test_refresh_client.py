@@ -5,8 +5,8 @@ from __future__ import annotations
 from datetime import UTC, datetime
 
 from functions.clients.autoscaling import AutoScalingClient
-from functions.domain.renewal import Refresh
-from functions.domain.resources import InstanceId
+from functions.domain.objects.resources import InstanceId
+from functions.domain.policy.renewal import Refresh
 from tests.lab.cloud.machines.fleet import Fleet, ended, outdated, states
 from tests.lab.cloud.machines.rig import Aws, eventually
 

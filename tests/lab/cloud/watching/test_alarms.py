@@ -12,7 +12,7 @@ from datetime import timedelta
 import pytest
 
 from functions.clients.log import Log
-from functions.domain.facts import Case, Phase
+from functions.domain.machine.facts import Case, Phase
 from functions.errors import RetryableError
 from functions.join import approve
 from functions.reconcile.plan import AlertLaunchFailed

@@ -7,9 +7,9 @@ from datetime import datetime, timedelta
 
 from hypothesis import strategies as st
 
-from functions.domain.facts import Absent
-from functions.domain.repair_policy import FailedStatusCheck
-from functions.domain.resources import Condition, Node
+from functions.domain.machine.facts import Absent
+from functions.domain.objects.resources import Condition, Node
+from functions.domain.policy.repair_policy import FailedStatusCheck
 from tests.model.builders import NOW
 from tests.model.strategies import FACTS, UNKNOWN
 

@@ -6,9 +6,9 @@ from datetime import timedelta
 
 import pytest
 
-from functions.domain import alert_texts
-from functions.domain.alerts import AlertMessage
-from functions.domain.requests import ALL_CONTROL_PLANES
+from functions.domain.alerts import alert_texts
+from functions.domain.alerts.messages import AlertMessage
+from functions.domain.objects.requests import ALL_CONTROL_PLANES
 from tests.model.builders import NOW, ONE, WORKERS
 
 COMMAND = "aws autoscaling resume-processes --auto-scaling-group-name drill-worker"

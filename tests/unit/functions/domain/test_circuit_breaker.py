@@ -13,7 +13,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from functions.domain.circuit_breaker import (
+from functions.domain.policy.circuit_breaker import (
     OPEN_FOR,
     CircuitBreaker,
     InstanceHealth,

@@ -6,9 +6,9 @@ from datetime import timedelta
 
 import pytest
 
-from functions.domain.condition_rules import rule_errors, rule_for
-from functions.domain.repair_policy import ConditionRule, RepairPolicy, parse_repair_steps
-from functions.domain.resources import Condition
+from functions.domain.objects.resources import Condition
+from functions.domain.policy.condition_rules import rule_errors, rule_for
+from functions.domain.policy.repair_policy import ConditionRule, RepairPolicy, parse_repair_steps
 
 FAULT = Condition("example.com/GpuFault", "True", "Xid79")
 TYPE, REASON = f"regrow:condition:{FAULT.type}", f"regrow:condition:{FAULT.type}:Xid79"

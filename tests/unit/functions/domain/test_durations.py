@@ -4,7 +4,7 @@ from datetime import timedelta
 
 import pytest
 
-from functions.domain.durations import duration_text
+from functions.domain.objects.durations import duration_text
 
 
 @pytest.mark.parametrize(

@@ -4,12 +4,12 @@ from dataclasses import replace
 
 import pytest
 
-from functions.domain.ending import Hold, Voters
-from functions.domain.etcd import Etcd
-from functions.domain.facts import Unknown
-from functions.domain.lifecycle_hooks import LifecycleHook
-from functions.domain.policy import Policy, Protection
-from functions.domain.resources import GroupInstance, InstanceState, Role, Transition
+from functions.domain.etcd.ending import Hold, Voters
+from functions.domain.etcd.members import Etcd
+from functions.domain.machine.facts import Unknown
+from functions.domain.objects.lifecycle_hooks import LifecycleHook
+from functions.domain.objects.resources import GroupInstance, InstanceState, Role, Transition
+from functions.domain.policy.policy import Policy, Protection
 from tests.model.builders import NOW, group, instance, machine
 from tests.model.etcds import etcd_member
 

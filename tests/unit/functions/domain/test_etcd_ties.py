@@ -14,9 +14,16 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from functions.domain.etcd import Etcd, EtcdMember, MemberLink, StaticPod, link_members
-from functions.domain.facts import InstanceRecord, Unknown
-from functions.domain.resources import CLUSTER_TAG, ROLE_TAG, Instance, InstanceState, Node, Role
+from functions.domain.etcd.members import Etcd, EtcdMember, MemberLink, StaticPod, link_members
+from functions.domain.machine.facts import InstanceRecord, Unknown
+from functions.domain.objects.resources import (
+    CLUSTER_TAG,
+    ROLE_TAG,
+    Instance,
+    InstanceState,
+    Node,
+    Role,
+)
 from tests.model.builders import CLUSTER, NOW, instance, join, machine, node
 from tests.model.etcds import address, etcd_member, etcd_of, etcd_pod, unstarted
 

@@ -9,15 +9,16 @@ from typing import Any, Unpack
 import pytest
 from hypothesis import given
 
-from functions.domain.assess import VerdictKind, assess
-from functions.domain.facts import Absent, Facts, Unknown
-from functions.domain.health import (
+from functions.domain.machine.assess import VerdictKind, assess
+from functions.domain.machine.facts import Absent, Facts, Unknown
+from functions.domain.machine.health import (
     LEASE_TIMEOUT,
     find_problem,
     kubelet_silent_for,
     problem_conditions,
 )
-from functions.domain.repair_policy import (
+from functions.domain.objects.resources import Condition, InstanceState, Node
+from functions.domain.policy.repair_policy import (
     CONDITIONS_TAG,
     HealthProblem,
     RepairAction,
@@ -25,7 +26,6 @@ from functions.domain.repair_policy import (
     RepairRecord,
     Symptom,
 )
-from functions.domain.resources import Condition, InstanceState, Node
 from functions.reconcile.planner import make_plan
 from tests.model.builders import (
     NOW,

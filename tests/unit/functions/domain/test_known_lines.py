@@ -7,9 +7,9 @@ import pytest
 
 from functions.clients.command_answers import read_cause
 from functions.clients.table.records import from_json, to_json
-from functions.domain.facts import Unknown
-from functions.domain.known_lines import likely_cause, without_secrets
-from functions.domain.machine_evidence import (
+from functions.domain.machine.facts import Unknown
+from functions.domain.machine.known_lines import likely_cause, without_secrets
+from functions.domain.machine.machine_evidence import (
     MOST_CHARACTERS,
     Lines,
     MachineEvidence,

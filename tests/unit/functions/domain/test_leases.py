@@ -4,7 +4,7 @@ from datetime import timedelta
 
 import pytest
 
-from functions.domain.leases import Lease, LeaseReading, add_reading, late_leases
+from functions.domain.objects.leases import Lease, LeaseReading, add_reading, late_leases
 from tests.model.builders import NOW
 
 SECOND = timedelta(seconds=1)

@@ -6,8 +6,8 @@ from datetime import datetime, timedelta
 
 import pytest
 
-from functions.domain.node_matching import was_updated_since
-from functions.domain.resources import Condition
+from functions.domain.machine.node_matching import was_updated_since
+from functions.domain.objects.resources import Condition
 from tests.model.builders import NOW, node
 
 MINUTE = timedelta(minutes=1)

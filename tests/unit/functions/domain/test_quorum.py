@@ -13,9 +13,9 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from functions.domain import quorum
-from functions.domain.etcd import Etcd, EtcdMember
-from functions.domain.resources import InstanceState
+from functions.domain.etcd import quorum
+from functions.domain.etcd.members import Etcd, EtcdMember
+from functions.domain.objects.resources import InstanceState
 from tests.model.builders import NOW, instance, machine
 from tests.model.etcds import etcd_member, etcd_of, unstarted
 from tests.unit.functions.domain.tables import MOST_OTHERS_UNHEALTHY

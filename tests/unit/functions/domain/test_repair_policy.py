@@ -12,7 +12,8 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from functions.domain.repair_policy import (
+from functions.domain.objects.resources import Group
+from functions.domain.policy.repair_policy import (
     IMPAIRED_AFTER_TAG,
     REPAIR_IMPAIRED_TAG,
     REPAIR_SILENT_TAG,
@@ -29,7 +30,6 @@ from functions.domain.repair_policy import (
     parse_repair_steps,
     repair_policy_of,
 )
-from functions.domain.resources import Group
 from tests.model.builders import NOW, ONE, WORKERS, group
 
 USUAL = RepairPolicy()

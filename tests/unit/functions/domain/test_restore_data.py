@@ -17,10 +17,9 @@ from functions.control_planes.restore.restore_members import (
 )
 from functions.control_planes.restore.restore_opening import next_record, stopped
 from functions.control_planes.restore.restore_progress import Wait, wait_or_leave
-from functions.domain.etcd import Versions
-from functions.domain.membership import Member, Membership
-from functions.domain.policy import Policy, Protection
-from functions.domain.restore import (
+from functions.domain.etcd.members import Versions
+from functions.domain.etcd.membership import Member, Membership
+from functions.domain.etcd.restore import (
     REVISION_BUMP,
     MemberData,
     Obstacle,
@@ -30,6 +29,7 @@ from functions.domain.restore import (
     Source,
     Stage,
 )
+from functions.domain.policy.policy import Policy, Protection
 from tests.model.builders import NOW
 from tests.model.restores import (
     ALL,

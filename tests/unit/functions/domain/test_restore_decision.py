@@ -8,11 +8,8 @@ from datetime import timedelta
 import pytest
 
 from functions.control_planes.restore.restore_decision import automatic_remedy, choose_remedy
-from functions.domain.etcd import Versions
-from functions.domain.facts import Unknown
-from functions.domain.policy import Mode
-from functions.domain.resources import InstanceState
-from functions.domain.restore import (
+from functions.domain.etcd.members import Versions
+from functions.domain.etcd.restore import (
     Evidence,
     MachineState,
     Obstacle,
@@ -21,6 +18,9 @@ from functions.domain.restore import (
     RestoreRequest,
     Stage,
 )
+from functions.domain.machine.facts import Unknown
+from functions.domain.objects.resources import InstanceState
+from functions.domain.policy.policy import Mode
 from tests.model.builders import NOW
 from tests.model.restores import (
     ALL,

@@ -8,8 +8,8 @@ from datetime import timedelta
 import pytest
 
 from functions.control_planes.restore.restore_opening import next_record
-from functions.domain.resources import InstanceState
-from functions.domain.restore import NoRemedy, Phase, RemedyKind, RestoreRequest, Stage
+from functions.domain.etcd.restore import NoRemedy, Phase, RemedyKind, RestoreRequest, Stage
+from functions.domain.objects.resources import InstanceState
 from tests.model.builders import NOW
 from tests.model.restores import (
     ALL,

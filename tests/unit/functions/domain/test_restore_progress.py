@@ -7,7 +7,7 @@ from dataclasses import replace
 import pytest
 
 from functions.control_planes.restore.restore_progress import CleanUp, Send, Wait, next_move
-from functions.domain.restore import Action, Phase, RemedyKind, Source, Stage
+from functions.domain.etcd.restore import Action, Phase, RemedyKind, Source, Stage
 from tests.model.builders import NOW
 from tests.model.restores import (
     LOST_AT,

@@ -7,8 +7,8 @@ from typing import Any
 
 from cryptography.hazmat.primitives.asymmetric import ec, ed25519
 
-from functions.domain.join_records import TOKEN_GROUPS
-from functions.domain.resources import InstanceState, Role
+from functions.domain.objects.join_records import TOKEN_GROUPS
+from functions.domain.objects.resources import InstanceState, Role
 from lab.drills.helpers import csrs
 from lab.drills.helpers.csrs import (
     BMP,

@@ -13,8 +13,8 @@ from datetime import datetime, timedelta
 from typing import Any
 
 from functions.clients.certificates import key_problem, read_certificate
-from functions.domain.facts import Absent, InstanceRecord
-from functions.domain.join_records import (
+from functions.domain.machine.facts import Absent, InstanceRecord
+from functions.domain.objects.join_records import (
     AUTHENTICATED_GROUP,
     BOOTSTRAPPERS_GROUP,
     CLIENT_SIGNER,
@@ -26,7 +26,14 @@ from functions.domain.join_records import (
     JoinRecord,
     JoinState,
 )
-from functions.domain.resources import Group, GroupInstance, Instance, InstanceId, Node, Role
+from functions.domain.objects.resources import (
+    Group,
+    GroupInstance,
+    Instance,
+    InstanceId,
+    Node,
+    Role,
+)
 from functions.errors import ConflictError
 from functions.join.approve import handle
 from functions.join.approve_ports import ApprovePorts

@@ -6,8 +6,8 @@ from dataclasses import replace
 from datetime import timedelta
 from typing import Any
 
-from functions.domain.join_records import JoinState
-from functions.domain.resources import InstanceState
+from functions.domain.objects.join_records import JoinState
+from functions.domain.objects.resources import InstanceState
 from lab.drills.helpers import csrs
 from lab.drills.helpers.csrs import (
     MS_EXTENSIONS,

@@ -12,8 +12,8 @@ from typing import Any
 
 import pytest
 
-from functions.domain.join_records import JoinState
-from functions.domain.resources import Role
+from functions.domain.objects.join_records import JoinState
+from functions.domain.objects.resources import Role
 from functions.errors import ConfigurationError, RetryableError
 from lab.drills.helpers import csrs
 from lab.drills.helpers.csrs import (

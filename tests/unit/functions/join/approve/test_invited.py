@@ -11,8 +11,8 @@ from typing import Any
 
 import pytest
 
-from functions.domain.join_records import Invitation
-from functions.domain.resources import CLUSTER_TAG, GROUP_TAG, ROLE_TAG, STANDALONE
+from functions.domain.objects.join_records import Invitation
+from functions.domain.objects.resources import CLUSTER_TAG, GROUP_TAG, ROLE_TAG, STANDALONE
 from functions.errors import RetryableError
 from tests.model.builders import CLUSTER, NOW, ONE, TWO, member
 from tests.unit.functions.join.approve.cluster import (

@@ -15,7 +15,7 @@ from cryptography.hazmat.primitives.serialization import Encoding, PublicFormat
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from functions.domain.join_records import CLIENT_SIGNER, Approval
+from functions.domain.objects.join_records import CLIENT_SIGNER, Approval
 from functions.errors import RetryableError
 from functions.join.approve import MOST_MACHINES_IN_TURN
 from functions.join.certificate_request import CertificateRequest

@@ -8,7 +8,7 @@ from typing import Any
 
 import pytest
 
-from functions.domain.join_records import JoinState
+from functions.domain.objects.join_records import JoinState
 from functions.errors import PermanentError, RetryableError
 from functions.join.approve import APPROVAL_KEPT, handle
 from functions.join.pkcs10 import ParsedRequest, read_serving_request

@@ -8,8 +8,8 @@ from typing import Any
 
 import pytest
 
-from functions.domain.facts import InstanceRecord
-from functions.domain.resources import JOINS_TAG, InstanceId, InstanceState, Node, Role
+from functions.domain.machine.facts import InstanceRecord
+from functions.domain.objects.resources import JOINS_TAG, InstanceId, InstanceState, Node, Role
 from functions.errors import ConfigurationError, RetryableError
 from lab.drills.helpers.csrs import (
     a_key,

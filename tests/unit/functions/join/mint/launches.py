@@ -9,10 +9,10 @@ from dataclasses import fields, replace
 from datetime import timedelta
 from typing import Any
 
-from functions.domain.facts import Absent
-from functions.domain.join_records import Admission, Approval, JoinRecord, JoinState
-from functions.domain.policy import Policy
-from functions.domain.resources import VERSION_TAG, Instance, InstanceState, Role
+from functions.domain.machine.facts import Absent
+from functions.domain.objects.join_records import Admission, Approval, JoinRecord, JoinState
+from functions.domain.objects.resources import VERSION_TAG, Instance, InstanceState, Role
+from functions.domain.policy.policy import Policy
 from functions.join.bootstrap_token import TOKEN_LIFE
 from functions.join.bundle import ApiServer
 from functions.join.token_decision import ClusterFacts, JoinFacts

@@ -16,10 +16,23 @@ from datetime import datetime, timedelta
 from threading import RLock
 from typing import Any
 
-from functions.domain.facts import Absent
-from functions.domain.join_records import Admission, Approval, Invitation, JoinRecord, JoinState
-from functions.domain.resources import VERSION_TAG, Group, Instance, InstanceId, InstanceState, Node
-from functions.domain.restore import Restore
+from functions.domain.etcd.restore import Restore
+from functions.domain.machine.facts import Absent
+from functions.domain.objects.join_records import (
+    Admission,
+    Approval,
+    Invitation,
+    JoinRecord,
+    JoinState,
+)
+from functions.domain.objects.resources import (
+    VERSION_TAG,
+    Group,
+    Instance,
+    InstanceId,
+    InstanceState,
+    Node,
+)
 from functions.errors import ConflictError, RetryableError
 from functions.join.bootstrap_token import BootstrapToken
 from functions.join.bundle import ApiServer, JoinBundle

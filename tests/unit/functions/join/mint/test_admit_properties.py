@@ -10,9 +10,9 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from functions.domain.facts import Absent, Unknown
-from functions.domain.join_records import Admission, JoinState
-from functions.domain.resources import GROUP_TAG, VERSION_TAG, Instance, InstanceState, Role
+from functions.domain.machine.facts import Absent, Unknown
+from functions.domain.objects.join_records import Admission, JoinState
+from functions.domain.objects.resources import GROUP_TAG, VERSION_TAG, Instance, InstanceState, Role
 from functions.join.token_decision import (
     ClusterFacts,
     IssueToken,

@@ -11,7 +11,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from functions.domain.resources import Role
+from functions.domain.objects.resources import Role
 from functions.join.bootstrap_token import generate_token, redacted, rfc3339
 from functions.join.bundle import JoinBundle
 from tests.model.builders import CLUSTER, NOW, ONE

@@ -5,7 +5,7 @@ from __future__ import annotations
 import base64
 import json
 
-from functions.domain.resources import Role
+from functions.domain.objects.resources import Role
 from functions.join.bootstrap_token import generate_token
 from functions.join.bundle import JoinBundle
 from tests.model.builders import CLUSTER, NOW, ONE

@@ -6,7 +6,7 @@ from dataclasses import replace
 
 import pytest
 
-from functions.domain.instance_profiles import AllowedProfiles
+from functions.domain.policy.instance_profiles import AllowedProfiles
 from functions.join.mint import handle
 from tests.model.builders import ANY_PROFILE, CLUSTER, ONE
 from tests.unit.functions.join.mint.launches import launched

@@ -6,7 +6,7 @@ from dataclasses import replace
 
 import pytest
 
-from functions.domain.resources import JOINS_TAG
+from functions.domain.objects.resources import JOINS_TAG
 from functions.errors import PermanentError, RetryableError
 from functions.join.token_decision import KUBEADM_GROUP
 from tests.model.builders import ONE

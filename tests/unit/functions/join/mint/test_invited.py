@@ -11,9 +11,15 @@ from typing import Any
 
 import pytest
 
-from functions.domain.facts import Absent
-from functions.domain.join_records import Invitation, JoinState
-from functions.domain.resources import CLUSTER_TAG, GROUP_TAG, ROLE_TAG, STANDALONE, InstanceState
+from functions.domain.machine.facts import Absent
+from functions.domain.objects.join_records import Invitation, JoinState
+from functions.domain.objects.resources import (
+    CLUSTER_TAG,
+    GROUP_TAG,
+    ROLE_TAG,
+    STANDALONE,
+    InstanceState,
+)
 from functions.errors import RetryableError
 from tests.model.builders import CLUSTER, NOW, ONE, TWO, group, member, node
 from tests.unit.functions.join.mint.launches import launched

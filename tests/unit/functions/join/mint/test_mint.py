@@ -11,10 +11,10 @@ from typing import Any
 
 import pytest
 
-from functions.domain.facts import Absent
-from functions.domain.join_records import Approval, JoinState
-from functions.domain.resources import GROUP_TAG, ROLE_TAG, Group, InstanceState, Role
-from functions.domain.restore import Stage
+from functions.domain.etcd.restore import Stage
+from functions.domain.machine.facts import Absent
+from functions.domain.objects.join_records import Approval, JoinState
+from functions.domain.objects.resources import GROUP_TAG, ROLE_TAG, Group, InstanceState, Role
 from functions.errors import ConfigurationError, ConflictError, PermanentError, RetryableError
 from functions.join.bootstrap_token import generate_token
 from tests.model.builders import ANY_PROFILE, CLUSTER, NOW, ONE, TWO, WORKERS, group, member, node

@@ -11,9 +11,9 @@ from typing import Any
 
 import pytest
 
-from functions.domain.facts import Absent, Unknown
-from functions.domain.join_records import Approval, JoinState
-from functions.domain.resources import (
+from functions.domain.machine.facts import Absent, Unknown
+from functions.domain.objects.join_records import Approval, JoinState
+from functions.domain.objects.resources import (
     CLUSTER_TAG,
     GROUP_TAG,
     JOINS_TAG,

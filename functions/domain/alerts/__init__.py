@@ -1,0 +1,1 @@
+"""The texts of alerts, and how urgent each is."""

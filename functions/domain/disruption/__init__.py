@@ -1,0 +1,1 @@
+"""Whether a running machine may be drained, rebooted or terminated."""

@@ -1,0 +1,1 @@
+"""etcd's quorum, members, snapshots and restores."""

@@ -1,0 +1,1 @@
+"""The facts about one machine, and what they mean."""

@@ -1,0 +1,1 @@
+"""The objects of AWS and Kubernetes, as Regrow reads them."""

@@ -1,0 +1,73 @@
+"""Read from a group's tags which Node conditions Regrow repairs, and how.
+
+- `regrow:signs = KernelDeadlock ReadonlyFilesystem`: with the wait and the steps for a silent
+  kubelet.
+- `regrow:condition:TYPE = after=0 reboot=600 replace`: with a wait or steps of its own.
+- `regrow:condition:TYPE:REASON`: the same, but only for this reason of the condition.
+
+The most specific tag counts.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Mapping
+from datetime import timedelta
+
+from functions.domain.objects.printable import excerpt, quoted
+from functions.domain.objects.resources import Condition
+from functions.domain.policy.repair_policy import (
+    CONDITIONS_TAG,
+    MAX_DELAY,
+    ConditionRule,
+    parse_repair_steps,
+)
+
+RULE_TAG = "regrow:condition:"
+RULE_FORMAT = (
+    "a wait of 0 to 86400 s, steps in the order restart, reboot, replace, or both, such as "
+    "'after=0 reboot=600 replace', or 'none'"
+)
+_WAIT = re.compile(r"\s*after=([0-9]{1,5})(?:\s+|$)")
+
+
+def rule_for(condition: Condition, tags: Mapping[str, str]) -> ConditionRule | None:
+    """Return how the group repairs this condition, None if Regrow only reports it."""
+    for key in (f"{RULE_TAG}{condition.type}:{condition.reason}", f"{RULE_TAG}{condition.type}"):
+        if key in tags:
+            rule = _rule_of(key, tags[key])
+            return None if rule.steps == () and not rule.error else rule
+    is_listed = condition.type in tags.get(CONDITIONS_TAG, "").split()
+    return ConditionRule() if is_listed else None
+
+
+def may_have_rule(condition_type: str, tags: Mapping[str, str]) -> bool:
+    """Return whether any tag names this type of condition."""
+    is_listed = condition_type in tags.get(CONDITIONS_TAG, "").split()
+    return is_listed or has_rule_tag(condition_type, tags)
+
+
+def has_rule_tag(condition_type: str, tags: Mapping[str, str]) -> bool:
+    """Return whether a tag `regrow:condition:…` is about this type, with or without a reason."""
+    return any(f"{key}:".startswith(f"{RULE_TAG}{condition_type}:") for key in tags)
+
+
+def rule_errors(tags: Mapping[str, str]) -> tuple[str, ...]:
+    """Return what is wrong with each invalid tag `regrow:condition:…`."""
+    rules = (_rule_of(key, text) for key, text in tags.items() if key.startswith(RULE_TAG))
+    return tuple(rule.error for rule in rules if rule.error)
+
+
+def _rule_of(key: str, text: str) -> ConditionRule:
+    wait = _WAIT.match(text)
+    after = timedelta(seconds=int(wait[1])) if wait else None
+    rest = text[wait.end() :] if wait else text
+    steps = parse_repair_steps(rest)
+    has_valid_steps = steps is not None or (wait and not rest)
+    if has_valid_steps and (after is None or after <= MAX_DELAY):
+        return ConditionRule(after, steps)
+    error = (
+        f"the group's tag {excerpt(key, 128)} has the invalid value {quoted(text)}; it must be "
+        f"{RULE_FORMAT}"
+    )
+    return ConditionRule(steps=(), error=error)
