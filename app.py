@@ -161,7 +161,7 @@ def approve(event: Any, context: Any) -> dict[str, Any]:
 
 
 @app.lambda_function()
-def drill(event: Any, context: Any) -> dict[str, Any]:
+def drill(event: Any, context: Any) -> object:
     from functions.admin import commands
 
     with _log("drill") as log:
@@ -170,7 +170,7 @@ def drill(event: Any, context: Any) -> dict[str, Any]:
 
 
 @app.lambda_function()
-def read(event: Any, context: Any) -> dict[str, Any]:
+def read(event: Any, context: Any) -> object:
     from functions.admin import commands
 
     with _log("read") as log:

@@ -26,6 +26,8 @@ class FailureKind(Enum):
     # The KMS key of Regrow's secrets cannot be used.
     KEY_UNUSABLE = "key-unusable"
     AWS_DENIES = "aws-denies"
+    # A launch template or its version is gone.
+    NO_TEMPLATE = "no-template"
 
     @property
     def is_refusal_of_kubernetes(self) -> bool:

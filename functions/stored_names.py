@@ -48,13 +48,18 @@ def verdict_name(stored: str) -> str:
     return _VERDICTS.get(stored, stored)
 
 
-def history_entry(stored: Mapping[str, Any]) -> dict[str, Any]:
-    """Return the entry with today's names. Its sentences stay as they are."""
+def history_entry(stored: Mapping[str, Any]) -> Any:
+    """Return the entry with today's names and fields. Its sentences stay as they are."""
     entry = dict(stored)
     if "verdict" in entry:
         entry["verdict"] = verdict_name(entry["verdict"])
     for field in entry.keys() & {"steps", "failed_steps"}:
         entry[field] = [one | {"step": step_name(one["step"])} for one in entry[field]]
+    for step in entry.get("steps", ()):
+        if step.get("reason") == "it is its turn to join":
+            step["begins_join"] = True
+    if entry.get("because") == "Regrow only observes":
+        entry["only_observed"] = True
     if "failed_steps" in entry:
         entry["failed_steps"] = [{"kind": "other"} | one for one in entry["failed_steps"]]
     return entry

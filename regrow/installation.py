@@ -11,7 +11,7 @@ from contextlib import contextmanager
 from dataclasses import dataclass, field, replace
 from functools import cached_property
 from threading import Lock, Thread
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 import click
 
@@ -20,6 +20,10 @@ from regrow.aws import names
 from regrow.basics.errors import NO_REGION, DeploymentError
 from regrow.basics.version import VERSION_VARIABLE, is_older, other_version
 from regrow.errors import NotReadError, UserMustActError, aws_errors
+
+if TYPE_CHECKING:
+    from functions.admin.answers.machine import ExplainedMachine
+    from functions.admin.answers.overview import OfInstallation
 
 _FUNCTION = re.compile(r"regrow-(?P<cluster>.+)-(?P<name>drill|read)")
 _LONGEST_ANSWER_S = 60
@@ -154,7 +158,7 @@ class Installation:
     is_wiped: bool = False
 
     @property
-    def incompleteness(self) -> dict[str, str]:
+    def incompleteness(self) -> OfInstallation:
         """The field `incomplete` of an overview. A removal deletes the function `drill` first."""
         is_incomplete = "drill" not in self.functions
         return {"incomplete": "some of Regrow's functions are missing"} if is_incomplete else {}
@@ -172,7 +176,7 @@ class Installation:
         """The same functions without the check of their version, for what stops Regrow."""
         return replace(self, version=None)
 
-    def _refuse_older(self, request: dict[str, Any]) -> None:
+    def _refuse_older(self, request: Mapping[str, object]) -> None:
         """Refuse functions whose answers have other names. A pause is the emergency stop."""
         version = self.version
         if version is None or request["do"] in ("pause", "resume"):
@@ -184,8 +188,10 @@ class Installation:
                 "version. To upgrade them: regrow runbook upgrade"
             )
 
-    def read(self, request: dict[str, Any]) -> dict[str, Any]:
+    def read(self, request: Mapping[str, object]) -> Any:
         """Send a request that only reads, if possible to the function that can change nothing.
+
+        `functions.admin.answers` has the type of each answer.
 
         `read` cannot answer before a control plane has published its identity in the cluster. Until
         then, the request goes to `drill`. If the user may not call `drill`, the error of `read` is
@@ -201,14 +207,14 @@ class Installation:
             except UserMustActError:
                 raise no_identity from None
 
-    def begin_reading(self, request: dict[str, Any]) -> Callable[[], dict[str, Any]]:
+    def begin_reading(self, request: Mapping[str, object]) -> Callable[[], Any]:
         """Send a request that only reads, and return a function that waits for its answer.
 
         The command can import its texts and make other calls while the function works.
         """
         from concurrent.futures import Future
 
-        answer: Future[dict[str, Any]] = Future()
+        answer: Future[Any] = Future()
 
         def read() -> None:
             try:
@@ -220,7 +226,7 @@ class Installation:
         Thread(target=read, daemon=True).start()
         return answer.result
 
-    def act(self, request: dict[str, Any]) -> dict[str, Any]:
+    def act(self, request: Mapping[str, object]) -> Any:
         """Send a request that may change something.
 
         It is sent only once. If the answer is lost, a second request could be refused, because the
@@ -233,9 +239,7 @@ class Installation:
         except NotReadError as error:
             raise NotReadError(error.then("It may have been done all the same.")) from error
 
-    def _invoke(
-        self, name: str, request: dict[str, Any], *, only_once: bool = False
-    ) -> dict[str, Any]:
+    def _invoke(self, name: str, request: Mapping[str, object], *, only_once: bool = False) -> Any:
         """Return the answer of the function with this short name, or raise its error.
 
         - ClickException: the function refused the request.
@@ -253,7 +257,7 @@ class Installation:
             body = response["Payload"].read()
             answer = _printable(json.loads(body))
         if "FunctionError" not in response:
-            return dict(answer)
+            return answer
         error = answer.get("errorType")
         message = answer.get("errorMessage") or "it gave no reason"
         if error in ("RefusedError", "PermanentError"):
@@ -286,8 +290,7 @@ class Target:
 def _printable(value: Any) -> Any:
     """Return an answer with escapes in place of control characters.
 
-    Older functions pass on a Node's texts unchanged, and control characters must not reach the
-    user's terminal.
+    An answer has texts from the cluster, and these must not control the user's terminal.
     """
     if isinstance(value, str):
         return printable(value)
@@ -379,7 +382,7 @@ def require_installation(account: Account, cluster: str | None) -> Installation:
     )
 
 
-def refuse_unknown_machine(explained: Mapping[str, Any]) -> None:
+def refuse_unknown_machine(explained: ExplainedMachine) -> None:
     """Raise an error if the answer to `explain` is about an id that nothing knows.
 
     The function answers such a request, because programs rely on that.

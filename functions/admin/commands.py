@@ -36,6 +36,10 @@ from collections.abc import Iterable, Mapping
 from datetime import datetime, timedelta
 from typing import Any, Literal, assert_never
 
+from functions.admin.answers.actions import ActionAnswer
+from functions.admin.answers.history import Report
+from functions.admin.answers.machine import ExplainedMachine
+from functions.admin.answers.overview import OverviewReport
 from functions.admin.dead_letters import list_letters, redrive
 from functions.admin.drain_end import drain_end
 from functions.admin.explain import explain_cluster, explain_machine
@@ -113,7 +117,7 @@ LONGEST_REASON = 500
 
 def handle_reading(
     request: object, admin: AdminPorts, settings: Settings, *, now: datetime
-) -> dict[str, Any]:
+) -> Mapping[str, Any]:
     """Answer a request that changes nothing: a report, an explanation or a dry run.
 
     Raises RefusedError for every other request, and names the function that runs it.
@@ -130,7 +134,7 @@ def handle_reading(
 
 def handle(
     request: object, admin: AdminPorts, settings: Settings, *, now: datetime
-) -> dict[str, Any]:
+) -> Mapping[str, Any]:
     """Run a command and return what it did.
 
     Raises PermanentError when the request is not valid, and RefusedError when it must not run now.
@@ -230,7 +234,7 @@ def _report(
     now: datetime,
     *,
     with_incidents: bool,
-) -> dict[str, Any]:
+) -> Report:
     """Return the report about one machine, or with None about the cluster, from the table alone."""
     table = admin.table
     # The history comes first, so that a case which it shows as closed is not listed as open.
@@ -247,13 +251,13 @@ def _report(
         stored = table.load_instance_state(machine, now=now, cases=cases, pauses=())
         report["has_record"] = stored.record is not None
     if with_incidents and not machine:
-        report |= recent_incidents(cases, joins, ended, admin.ports, now)
+        return {**report, **recent_incidents(cases, joins, ended, admin.ports, now)}
     return report
 
 
 def _explain(
     machine: InstanceId | None, admin: AdminPorts, settings: Settings, now: datetime
-) -> dict[str, Any]:
+) -> ExplainedMachine | OverviewReport:
     """Return what Regrow would do about one machine, or with None about each machine."""
     if machine:
         explained = explain_machine(machine, admin.ports, settings, now=now)
@@ -269,7 +273,8 @@ def _explain(
     )
     groups, unread = overview.cluster.groups, overview.cluster.unread
     held_kind = unread.kind if unread else FailureKind.OTHER
-    return report | {
+    return {
+        **report,
         **versions_report(overview.cluster, admin.ports, settings, now=now),
         "readiness": readiness_in_overview(groups, admin.ports, settings, now=now),
         "slow_health_checks": slow_health_checks(groups, admin.ports),
@@ -290,7 +295,7 @@ def _pause(
     now: datetime,
     *,
     dry_run: bool,
-) -> dict[str, Any]:
+) -> ActionAnswer:
     """Store a pause of the cluster, a group or a machine.
 
     Raises PermanentError if `minutes`, `reason` or `of` is not valid. Raises RefusedError if EC2
@@ -325,7 +330,7 @@ def _pause(
     return {"did": "pause", "of": pause.subject, "until": pause.until.isoformat(), "reason": reason}
 
 
-def _resume(subject: str, admin: AdminPorts, settings: Settings, now: datetime) -> dict[str, Any]:
+def _resume(subject: str, admin: AdminPorts, settings: Settings, now: datetime) -> ActionAnswer:
     """End a pause of the table. Name the other pauses that the subject still has.
 
     Pauses from tags stay, and so do stored pauses of other subjects. The answer lists those that
@@ -335,7 +340,7 @@ def _resume(subject: str, admin: AdminPorts, settings: Settings, now: datetime) 
     if failure := read_or_unknown(lambda: request_waiting_passes(admin.ports, settings, now=now)):
         # The next sweep requests them.
         admin.ports.log.info("resume_not_queued", reason=failure.reason)
-    answer = {"did": "resume", "of": subject}
+    answer: ActionAnswer = {"did": "resume", "of": subject}
     # The pause has ended, even if the others cannot be read now.
     groups = read_or_unknown(lambda: admin.ports.autoscaling.groups(settings.cluster))
     stored = read_or_unknown(admin.table.pauses)
@@ -368,7 +373,7 @@ def _also_pauses(pause: Pause, subject: str, groups: Iterable[Group], cluster: s
 
 def _admit(
     machine: InstanceId, admin: AdminPorts, settings: Settings, now: datetime, *, dry_run: bool
-) -> dict[str, Any]:
+) -> ActionAnswer:
     """Permit this launch of the machine to join, and order a pass for it.
 
     Raises RefusedError unless the machine is a running worker of this cluster without a group and

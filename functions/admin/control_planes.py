@@ -4,8 +4,9 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Mapping
 from dataclasses import replace
-from typing import Any
+from typing import Literal
 
+from functions.admin.answers.overview import NodeReport, OwnControlPlane, OwnControlPlanes, PodState
 from functions.domain.etcd.control_plane import ControlPlaneState
 from functions.domain.etcd.members import Etcd
 from functions.domain.etcd.quorum import quorum_size
@@ -33,8 +34,8 @@ def without_others(cluster: ClusterSnapshot) -> ClusterSnapshot:
     return replace(cluster, nodes=nodes)
 
 
-def _stage(cluster: ClusterSnapshot, policy: Policy) -> str | None:
-    """Return look, save or heal. None means that Regrow lets the control planes join itself."""
+def _stage(cluster: ClusterSnapshot, policy: Policy) -> Literal["look", "save", "heal"] | None:
+    """None means that Regrow lets the control planes join itself."""
     if policy.is_protected:
         return "heal" if policy.heals_control_planes(cluster.groups) else "save"
     return None if _has_tags(cluster) else "look"
@@ -70,31 +71,20 @@ def _nodes_of_others(cluster: ClusterSnapshot) -> list[Node]:
     return [node for node in cluster.control_plane_nodes if node.name not in managed]
 
 
+def control_plane_nodes(cluster: ClusterSnapshot) -> list[NodeReport]:
+    """Return the Nodes of the control planes that the operator manages."""
+    return [{"node": node.name, "ready": node.ready} for node in _nodes_of_others(cluster)]
+
+
 def control_planes_report(
     cluster: ClusterSnapshot, state: ControlPlaneState | None, policy: Policy, ec2: Ec2
-) -> dict[str, Any]:
-    """Return the fields `control_plane_nodes` and `control_planes` of an overview.
-
-    The first has the Nodes of control planes that the operator manages. The second is None if
-    Regrow lets the control planes join, or if no Node is one. Otherwise it has:
-
-    - `stage`: look, save or heal.
-    - `machines`: `machine`, `zone`, `group`, `node`, `ready` and `etcd_pod` of each. What Regrow
-      cannot find is None. `etcd_pod` is ready, not-ready, missing or unknown.
-    - `may_fail`: how many more etcd can lose, or None if that is not known.
-    - `counted`: whether `may_fail` comes from etcd's own `members`, or from its `pods`.
-    """
-    others = _nodes_of_others(cluster)
-    report: dict[str, Any] = {
-        "control_plane_nodes": [{"node": node.name, "ready": node.ready} for node in others],
-        "control_planes": None,
-    }
+) -> OwnControlPlanes | None:
     stage = _stage(cluster, policy)
     if stage is None:
-        return report
+        return None
     untagged = _untagged_instances(cluster, ec2)
     instances = {one.id: one for one in untagged} | dict(cluster.instances)
-    matched = match_nodes(others, untagged, (), cluster.lease_renewals)
+    matched = match_nodes(_nodes_of_others(cluster), untagged, (), cluster.lease_renewals)
     machine_of = {node.name: machine for machine, node in {**matched, **cluster.nodes}.items()}
     rows = [
         _row(machine_of.get(node.name), node, instances, cluster)
@@ -107,19 +97,18 @@ def control_planes_report(
         if machine not in listed and _exists(instances.get(machine))
     ]
     if not rows:
-        return report
+        return None
     etcd = state.etcd if state else None
     if isinstance(etcd, Etcd):
         voters = [member.responds for member in etcd.members if member.voter]
     else:
         voters = _etcd_pods_ready(rows)
-    report["control_planes"] = {
+    return {
         "stage": stage,
         "machines": sorted(rows, key=lambda row: (row["zone"] or "", row["node"] or "")),
         "may_fail": max(0, sum(voters) - quorum_size(len(voters))) if voters else None,
         "counted": "members" if isinstance(etcd, Etcd) else "pods",
     }
-    return report
 
 
 def _exists(instance: Instance | None) -> bool:
@@ -131,13 +120,13 @@ def _row(
     node: Node | None,
     instances: Mapping[InstanceId, Instance],
     cluster: ClusterSnapshot,
-) -> dict[str, Any]:
+) -> OwnControlPlane:
     """A Node and its pods stay Ready for a while after their instance has ended."""
     instance = instances.get(machine) if machine else None
     may_run = instance is None or instance.state is InstanceState.RUNNING
     is_ready = node is not None and node.ready and may_run
     pods = cluster.etcd_pods
-    etcd_pod = "unknown"
+    etcd_pod: PodState = "unknown"
     if not isinstance(pods, Unknown):
         ready = [pod.ready for pod in pods if node and pod.node_name == node.name]
         etcd_pod = "missing" if not ready else "ready" if is_ready and all(ready) else "not-ready"
@@ -151,5 +140,5 @@ def _row(
     }
 
 
-def _etcd_pods_ready(rows: Iterable[Mapping[str, Any]]) -> list[bool]:
+def _etcd_pods_ready(rows: Iterable[OwnControlPlane]) -> list[bool]:
     return [row["etcd_pod"] == "ready" for row in rows if row["etcd_pod"] in ("ready", "not-ready")]

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from datetime import datetime
 
+from functions.admin.answers.machine import DrainEnd, DrainOutcome
 from functions.admin.other_hooks import OtherHooks
 from functions.domain.machine.assess import VerdictKind
 from functions.domain.objects.resources import Node
@@ -18,7 +19,7 @@ from functions.reconcile.plans.reboot import NOT_READY_DRAIN
 
 def drain_end(
     decision: Decision, policy: Policy, other_hooks: OtherHooks | None
-) -> dict[str, str | None] | None:
+) -> DrainEnd | None:
     """Return `outcome` and its time `at`, which is None if there is no deadline.
 
     The result is None if the machine is not being drained, or is already shutting down.
@@ -29,10 +30,10 @@ def drain_end(
     if end and end[0] != "interrupted" and other_hooks and other_hooks.alone:
         # The other tool may extend its hook with heartbeats, so no time is certain.
         end = "other-hook", None
-    return end and {"outcome": end[0], "at": end[1].isoformat() if end[1] else None}
+    return {"outcome": end[0], "at": end[1].isoformat() if end[1] else None} if end else None
 
 
-def _end(decision: Decision, policy: Policy) -> tuple[str, datetime | None] | None:
+def _end(decision: Decision, policy: Policy) -> tuple[DrainOutcome, datetime | None] | None:
     facts, kind, rules = decision.facts, decision.verdict.kind, policy.drain
     node, since = facts.node, facts.draining_for_reboot_since or facts.draining_since
     if not isinstance(node, Node) or since is None or facts.is_stopping:
@@ -54,7 +55,7 @@ def _end(decision: Decision, policy: Policy) -> tuple[str, datetime | None] | No
 
 def _of_departure(
     node: Node, decision: Decision, policy: Policy
-) -> tuple[str, datetime | None] | None:
+) -> tuple[DrainOutcome, datetime | None] | None:
     facts, verdict = decision.facts, decision.verdict
     drain = running_drain(node, verdict, facts, policy)
     # The deadline of these drains depends on the hooks, which an overview does not always read.

@@ -10,7 +10,6 @@ from collections.abc import Iterator, Mapping
 from dataclasses import dataclass, replace
 from datetime import datetime
 from functools import partial
-from typing import Any
 
 from functions.admin.active_alerts import active_alerts
 from functions.admin.control_planes import without_others
@@ -44,6 +43,7 @@ from functions.domain.machine.facts import (
 )
 from functions.domain.machine.interruptions import effective_notice
 from functions.domain.machine.restrictions import Restrictions
+from functions.domain.objects.history import Entry
 from functions.domain.objects.requests import ReconcileRequest
 from functions.domain.objects.resources import PAUSE_ANNOTATION, InstanceId, Node, Role
 from functions.domain.policy.policy import Policy
@@ -111,7 +111,7 @@ class Overview:
     in_flight: frozenset[InstanceId]
     last_sweep: datetime | None
     alerts: tuple[Finding, ...]
-    last_passes: Mapping[InstanceId, Mapping[str, Any]]
+    last_passes: Mapping[InstanceId, Entry]
     policy: Policy
     restore: Restore | None
     quorum_lost_since: datetime | None

@@ -5,16 +5,17 @@ Only a call shows that a step fails, so this reads what the passes have written 
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Sequence
 from datetime import datetime, timedelta
 from functools import partial
-from typing import Any
 
+from functions.admin.answers.machine import FailingStep
 from functions.admin.explain import Overview
 from functions.admin.incidents import step_names, time_of
 from functions.control_planes.plans.control_plane import plan_snapshot
 from functions.domain.machine.assess import VerdictKind
 from functions.domain.machine.facts import Unknown, read_or_unknown
+from functions.domain.objects.history import Entry, FailedCall
 from functions.domain.objects.printable import command_line
 from functions.domain.objects.requests import ALL_CONTROL_PLANES, ReconcileRequest
 from functions.domain.objects.resources import InstanceId
@@ -33,12 +34,10 @@ _OVER_AFTER = timedelta(minutes=70)
 # If Regrow does not try a step again, nothing shows that its cause is gone.
 _SHOWN_FOR = timedelta(minutes=10)
 
-Failure = dict[str, Any]
-
 
 def failing_steps(
     overview: Overview, ports: Ports, settings: Settings, *, now: datetime
-) -> list[Failure]:
+) -> list[FailingStep]:
     """Return the failures of the first machines that have work, dead ones first."""
     hinted = {
         entry["machine"]
@@ -60,8 +59,8 @@ def failing_steps(
 
 
 def failing_steps_of(
-    decision: Decision, history: Sequence[Mapping[str, Any]], settings: Settings
-) -> list[Failure]:
+    decision: Decision, history: Sequence[Entry], settings: Settings
+) -> list[FailingStep]:
     """Return the failures of a machine that was read in full."""
     facts = decision.facts
     found = _failures(facts.instance_id, history, settings, facts.observed_at)
@@ -84,8 +83,8 @@ def _has_work(decision: Decision) -> bool:
 
 
 def _with_hidden(
-    found: list[Failure], decision: Decision, ports: Ports, settings: Settings
-) -> list[Failure]:
+    found: list[FailingStep], decision: Decision, ports: Ports, settings: Settings
+) -> list[FailingStep]:
     """Return the current failures, also of steps that an overview lacks, as it reads no pods."""
     facts = decision.facts
     if decision.verdict.is_control_plane:
@@ -100,23 +99,23 @@ def _with_hidden(
     return [one for one in found if _is_current(one, decision) or _is_current(one, in_full)]
 
 
-def _history(machine: InstanceId, ports: Ports) -> Sequence[Mapping[str, Any]]:
+def _history(machine: InstanceId, ports: Ports) -> Sequence[Entry]:
     history = read_or_unknown(partial(ports.store.history, machine))
     return () if isinstance(history, Unknown) else history
 
 
 def _failures(
     machine: InstanceId | None,
-    history: Sequence[Mapping[str, Any]],
+    history: Sequence[Entry],
     settings: Settings,
     now: datetime,
-) -> list[Failure]:
+) -> list[FailingStep]:
     """Return the last failure of each step, unless the step has succeeded since.
 
     A failure that ends its pass counts only in the last entry. `machine` is None for etcd.
     """
 
-    def failure(entry: Mapping[str, Any], one: Mapping[str, str], *, went_on: bool) -> Failure:
+    def failure(entry: Entry, one: FailedCall, *, went_on: bool) -> FailingStep:
         return {
             "machine": machine,
             "step": one["step"],
@@ -126,26 +125,26 @@ def _failures(
             "went_on": went_on,
         }
 
-    by_step: dict[str, Failure] = {}
+    by_step: dict[str, FailingStep] = {}
     for entry in history:
         for name in step_names(entry):
             by_step.pop(name, None)
         for one in entry.get("failed_steps", ()):
             by_step[one["step"]] = failure(entry, one, went_on=True)
-    if history and (one := history[-1].get("failure")):
+    if history and (fatal := history[-1].get("failure")):
         # Only the queue has a recommendation, and Regrow drops it after a few attempts.
-        last = failure(history[-1], one, went_on=one["step"] == RecordRebalanceNotice.NAME)
+        last = failure(history[-1], fatal, went_on=fatal["step"] == RecordRebalanceNotice.NAME)
         # The passes have other permissions than the function that answers here.
-        if one["step"] != READING or last["command"]:
-            by_step[one["step"]] = last
+        if fatal["step"] != READING or last["command"]:
+            by_step[fatal["step"]] = last
     return [one for one in by_step.values() if _age(one, now) <= _OVER_AFTER]
 
 
-def _age(entry: Mapping[str, Any], now: datetime) -> timedelta:
+def _age(entry: Entry | FailingStep, now: datetime) -> timedelta:
     return now - time_of(entry)
 
 
-def _is_current(failure: Failure, decision: Decision) -> bool:
+def _is_current(failure: FailingStep, decision: Decision) -> bool:
     """Return whether the step is still due, or Regrow has lately gone on without it."""
     if failure["went_on"] and _age(failure, decision.facts.observed_at) <= _SHOWN_FOR:
         return True

@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 from collections.abc import Iterable
-from typing import Any
 
+from functions.admin.answers.overview import SlowHealthCheck
 from functions.domain.machine.facts import Unknown, read_or_unknown
 from functions.domain.objects.printable import command_line
 from functions.domain.objects.resources import Group, Role
@@ -19,7 +19,7 @@ _SHORTEST = (
 )
 
 
-def slow_health_checks(groups: Iterable[Group], ports: Ports) -> list[dict[str, Any]] | None:
+def slow_health_checks(groups: Iterable[Group], ports: Ports) -> list[SlowHealthCheck] | None:
     """Return None if the target groups cannot be read."""
     of_workers = {arn for one in groups if one.role is Role.WORKER for arn in one.target_groups}
     if not of_workers:

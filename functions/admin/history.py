@@ -2,15 +2,16 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Iterable, Sequence
 from datetime import datetime
-from typing import Any
 
+from functions.admin.answers.history import EndedMachine, IncidentReport, RecentIncidents, Report
 from functions.admin.incidents import Incident, incidents
 from functions.admin.machine_names import ENDED_LATELY, Ended
 from functions.admin.shown import to_json_data
 from functions.domain.machine.facts import Case, InstanceRecord, Unknown, read_or_unknown
 from functions.domain.machine.observation import Observation
+from functions.domain.objects.history import Entry
 from functions.domain.objects.join_records import JoinRecord
 from functions.domain.objects.resources import InstanceId
 from functions.domain.policy.repair_policy import RepairRecord
@@ -29,7 +30,7 @@ def recent_incidents(
     ended: Sequence[Ended],
     ports: Ports,
     now: datetime,
-) -> dict[str, Any]:
+) -> RecentIncidents:
     """Return the `incidents` of the last days, newest first, and how many histories were not read.
 
     The table has no list of incidents. So this reads the history of each machine that it knows, and
@@ -77,7 +78,7 @@ def _is_news(incident: Incident) -> bool:
 
 def _summary(
     incident: Incident, machine: InstanceId, group: str, archived_at: datetime | None
-) -> dict[str, Any]:
+) -> IncidentReport:
     """`archived_at` ends an incident whose machine is gone without an entry about that."""
     ended_at = incident.last_at if incident.result else archived_at
     return {
@@ -95,25 +96,20 @@ def case_report(
     cases: Iterable[Case],
     joins: Iterable[JoinRecord],
     machine: InstanceId | None,
-    history: Iterable[Mapping[str, Any]],
+    history: Iterable[Entry],
     *,
     cluster: str,
     observed: Iterable[Observation] = (),
     ended: Iterable[tuple[InstanceRecord, datetime]] = (),
-) -> dict[str, Any]:
-    """Return the open cases and the joining machines of the cluster, or those of one machine.
-
-    `observed` says what Regrow would have done in groups that it only observes. The report about
-    one machine also has its history and its joins that have ended. The report about the cluster has
-    the machines that ended lately.
-    """
+) -> Report:
+    """Return the open cases and the joining machines of the cluster, or those of one machine."""
     if machine is None:
         joins = [join for join in joins if join.is_open]
     else:
         cases = [case for case in cases if case.instance == machine]
         joins = [join for join in joins if join.instance == machine]
         observed = [observation for observation in observed if observation.instance == machine]
-    report: dict[str, Any] = {
+    report: Report = {
         "cluster": cluster,
         "open_cases": [to_json_data(case) for case in cases],
         "joining": [to_json_data(join) for join in joins],
@@ -128,7 +124,7 @@ def case_report(
     return report
 
 
-def _ended(record: InstanceRecord, at: datetime) -> dict[str, Any]:
+def _ended(record: InstanceRecord, at: datetime) -> EndedMachine:
     return {
         "instance": record.instance,
         "group": record.group,

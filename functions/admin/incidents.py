@@ -2,15 +2,6 @@
 
 An incident is a join, a repair, a drain or a death, with all that follows from it. For example, a
 repair that ends with a replacement is one incident.
-
-A history has entries of these shapes. Each has its time in `at`.
-
-- A pass: `verdict`, `reason`, `steps`, and in `then` what it waited for at its end.
-- A pass that only went on without a failed step: `failed_steps`, and no `verdict`.
-- An observation: like a pass without steps. `then` says what Regrow would have done.
-- A failed launch: `gave_up` and `boot_log`.
-- A call of the zone pass: `zone_step`, `group` and `reason`.
-- Open circuit breakers: `brakes`. Only the history of the cluster has these.
 """
 
 from __future__ import annotations
@@ -21,9 +12,7 @@ from datetime import datetime, timedelta
 from functools import cached_property
 from typing import Any
 
-from functions.reconcile.plan import TURN_TO_JOIN
-
-Entry = Mapping[str, Any]
+from functions.domain.objects.history import Entry
 
 _TROUBLE = frozenset({"dead", "leaving", "unhealthy", "joining"})
 _AT_REST = frozenset({"healthy", "standby", "unmanaged"})
@@ -41,13 +30,13 @@ class Incident:
 
     @property
     def verdict(self) -> str:
-        return str(self.entries[0]["verdict"])
+        return self.entries[0]["verdict"]
 
     @property
     def cause(self) -> str:
         if self.verdict == "healthy":
             return self.steps["MarkPods"]
-        return self.steps.get("AlertLaunchFailed") or str(self.entries[0].get("reason", ""))
+        return self.steps.get("AlertLaunchFailed") or self.entries[0].get("reason", "")
 
     @property
     def began_at(self) -> datetime:
@@ -76,12 +65,11 @@ class Incident:
         """Return how it ended, or None if the history does not say so yet."""
         last = self.entries[-1]
         if self.is_observation:
-            return str(last["then"])
+            return last["then"]
         if "AlertLaunchFailed" in self.steps:
             return "its launch was given up"
         if "CloseCase" in self.steps:
-            # The reason may go on with a count: "web is complete: 3 machines in service and Ready".
-            why = self.steps["CloseCase"].partition(": ")[0]
+            why = self.steps["CloseCase"]
             if last.get("verdict") != "dead":
                 return why
             how = " without a full drain" if "AlertDrainTimedOut" in self.steps else ""
@@ -117,7 +105,7 @@ def incidents(history: Iterable[Entry]) -> Iterator[Incident]:
         yield Incident(tuple(current), is_closed=False)
 
 
-def time_of(entry_or_step: Entry) -> datetime:
+def time_of(entry_or_step: Mapping[str, Any]) -> datetime:
     return datetime.fromisoformat(entry_or_step["at"])
 
 
@@ -126,7 +114,7 @@ def step_names(entry: Entry) -> set[str]:
 
 
 def _is_observation(entry: Entry) -> bool:
-    return entry.get("because") == "Regrow only observes"
+    return entry.get("only_observed", False)
 
 
 def _begins(entry: Entry) -> bool:
@@ -153,7 +141,7 @@ def _closes(entry: Entry, done: set[str]) -> bool:
     if "OpenCase" in done:
         return False
     if entry.get("verdict") == "joining":
-        has_its_turn = any(step["reason"] == TURN_TO_JOIN for step in entry.get("steps", ()))
+        has_its_turn = any(step.get("begins_join") for step in entry.get("steps", ()))
         is_given_up = not done.isdisjoint({"AlertLaunchFailed", "RecordFailedLaunch"})
         return "CompleteHook" in steps and not has_its_turn and not is_given_up
     # Without a step, the pass was refused or has failed.

@@ -11,10 +11,11 @@ from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, replace
 from functools import cache, partial
 from itertools import takewhile
-from typing import Any
 
+from functions.admin.answers.machine import HookReport, OtherHooksReport
 from functions.domain.machine.assess import VerdictKind
 from functions.domain.machine.facts import Unknown, read_or_unknown
+from functions.domain.objects.history import Entry
 from functions.domain.objects.lifecycle_hooks import LifecycleHook
 from functions.domain.objects.resources import InstanceId, Transition
 from functions.reconcile.decision import Decision
@@ -83,14 +84,16 @@ def without_own_hook(decision: Decision, others: OtherHooks | None) -> Decision:
     return replace(decision, plan=replace(decision.plan, steps=steps))
 
 
-def other_hooks_report(others: OtherHooks | None) -> dict[str, Any] | None:
+def other_hooks_report(others: OtherHooks | None) -> OtherHooksReport | None:
     if others is None:
         return None
-    hooks = [{"name": one.name, "timeout_s": one.heartbeat_timeout_s} for one in others.hooks]
+    hooks: list[HookReport] = [
+        {"name": one.name, "timeout_s": one.heartbeat_timeout_s} for one in others.hooks
+    ]
     return {"hooks": hooks, "alone": others.alone}
 
 
-def _has_completed_own_hook(decision: Decision, history: Sequence[Mapping[str, Any]]) -> bool:
+def _has_completed_own_hook(decision: Decision, history: Sequence[Entry]) -> bool:
     """Return whether a pass has completed the hook in this wait, and not in an earlier one."""
     kinds = {decision.verdict.kind, VerdictKind.UNDECIDED}
     if decision.verdict.waits_in_hook(Transition.TERMINATING):

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 from datetime import datetime
-from typing import Any
 
+from functions.admin.answers.etcd import ReadinessReport, RehearsalReport, RehearsalsReport
 from functions.admin.restore_report import snapshot_report
 from functions.admin.shown import to_json_data
 from functions.control_planes.restore.observe_readiness import has_restores, read_readiness
@@ -27,7 +27,7 @@ from functions.settings import Settings
 
 def readiness_in_overview(
     groups: Iterable[Group], ports: Ports, settings: Settings, *, now: datetime
-) -> dict[str, Any] | None:
+) -> ReadinessReport | None:
     """Return None if Regrow restores nothing here, or if the table does not answer."""
     if not has_restores(groups, settings):
         return None
@@ -35,13 +35,7 @@ def readiness_in_overview(
     return None if isinstance(ready, Unknown) else readiness_report(ready, settings, now)
 
 
-def readiness_report(ready: Readiness, settings: Settings, now: datetime) -> dict[str, Any]:
-    """Say what would stop a restore if the quorum were lost now.
-
-    `against_survivor` and `against_snapshot` are empty if nothing would stop that remedy.
-    `obstacles` has the same with remedies. `unread` says which facts could not be checked.
-    `unrestorable` is set if the snapshots are useless, and the operator has not chosen that.
-    """
+def readiness_report(ready: Readiness, settings: Settings, now: datetime) -> ReadinessReport:
     found, evidence = obstacles(ready, settings), ready.evidence
     useless = why_unrestorable(ready, settings)
     members = [one for one in evidence.machines if not one.is_replacement] if evidence else []
@@ -49,15 +43,15 @@ def readiness_report(ready: Readiness, settings: Settings, now: datetime) -> dic
     return {
         "setting": settings.policy.restore.value,
         "saves_authorities": bool(settings.authorities_key),
-        **{
-            f"against_{kind.value}": [one.reason for one in found if kind in one.against]
-            for kind in (RemedyKind.SURVIVOR, RemedyKind.SNAPSHOT)
-        },
+        "against_survivor": [one.reason for one in found if RemedyKind.SURVIVOR in one.against],
+        "against_snapshot": [one.reason for one in found if RemedyKind.SNAPSHOT in one.against],
         "obstacles": [
             {"reason": one.reason, "remedy": one.remedy or None, "alerts": bool(one.alert)}
             for one in found
         ],
-        "unrestorable": useless and {"reason": useless.reason, "remedy": useless.remedy or None},
+        "unrestorable": {"reason": useless.reason, "remedy": useless.remedy or None}
+        if useless
+        else None,
         "unread": [*ready.unread, *untried_launches(ready)],
         "warnings": majority_warnings(zones, evidence.desired) if evidence else [],
         "protected": settings.policy.is_protected,
@@ -67,8 +61,7 @@ def readiness_report(ready: Readiness, settings: Settings, now: datetime) -> dic
     }
 
 
-def rehearsals_report(stored: Rehearsals) -> dict[str, Any]:
-    """The fields are those of `Rehearsals`."""
+def rehearsals_report(stored: Rehearsals) -> RehearsalsReport:
     return {
         "open": _rehearsal(stored.open),
         "last": _rehearsal(stored.last),
@@ -78,7 +71,7 @@ def rehearsals_report(stored: Rehearsals) -> dict[str, Any]:
     }
 
 
-def _rehearsal(rehearsal: Rehearsal | None) -> dict[str, Any] | None:
+def _rehearsal(rehearsal: Rehearsal | None) -> RehearsalReport | None:
     if rehearsal is None:
         return None
     return {

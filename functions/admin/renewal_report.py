@@ -3,19 +3,15 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
-from datetime import datetime
-from typing import Any
 
-from functions.admin.shown import to_json_data
+from functions.admin.answers.renewals import OutdatedFields, RenewalReport
 from functions.domain.disruption.outdated import Outdated
 from functions.domain.machine.facts import Unknown
 from functions.domain.objects.resources import Group, GroupInstance, Role
 from functions.domain.policy.renewal import Renewal
-from functions.domain.policy.renewal_tags import read_renewal_tags
 
 
-def outdated_report(why: Outdated | Unknown | None) -> dict[str, Any]:
-    """`outdated` is None if that is not known. `outdated_reason` then says why."""
+def outdated_report(why: Outdated | Unknown | None) -> OutdatedFields:
     return {
         "outdated": None if isinstance(why, Unknown) else why is not None,
         "outdated_by": why.by.value if isinstance(why, Outdated) else None,
@@ -28,23 +24,8 @@ def is_kept(group: Group | None, member: GroupInstance | None) -> bool:
     return bool(group and member and group.role is Role.WORKER and member.scale_in_protected)
 
 
-def window_report(group: Group, now: datetime) -> dict[str, Any]:
-    """`next_window` is `now` while the window is open."""
-    tags = read_renewal_tags(group.tags)
-    office_hours = tags.window and tags.window.as_office_hours
-    return {
-        "renew_window": str(tags.window) if tags.window else None,
-        "window_may_mean": str(office_hours) if office_hours else None,
-        "next_window": to_json_data(tags.next_opening(now)),
-    }
-
-
-def renewals_report(renewals: Sequence[Renewal] | Unknown) -> list[dict[str, Any]] | None:
-    """Return the latest renewal of each group, or None if the table could not be read.
-
-    `cleaning_up` means that it has ended, but a drain still runs or Regrow's taints are left.
-    `refused` means that it has stopped at machines with local volumes. `details` has the remedy.
-    """
+def renewals_report(renewals: Sequence[Renewal] | Unknown) -> list[RenewalReport] | None:
+    """Return the latest renewal of each group, or None if the table could not be read."""
     if isinstance(renewals, Unknown):
         return None
     return [

@@ -7,6 +7,7 @@ from datetime import datetime
 from functools import cache, partial
 from typing import Any
 
+from functions.admin.answers.renewals import GroupToRenew, MachineToRenew, RenewAnswer, SkippedGroup
 from functions.admin.outdated import OutdatedMachines
 from functions.admin.places_preview import without_place
 from functions.admin.ports import AdminPorts
@@ -41,7 +42,7 @@ def group_names(request: Mapping[str, Any]) -> Sequence[str]:
 
 def start_renewals(
     names: Sequence[str], admin: AdminPorts, settings: Settings, *, dry_run: bool, now: datetime
-) -> dict[str, Any]:
+) -> RenewAnswer:
     """Ask to renew the named groups, or else all. It is no error if nothing is outdated.
 
     A group that cannot be renewed is listed in `skipped`. Raises RefusedError if that group was
@@ -54,7 +55,8 @@ def start_renewals(
     renewals = current_renewals(ports.store, now=now)
     # Only a new request ends a failure, and the last drain may still run.
     unfinished = {one.group for one in renewals if one.is_open or one.stage is Stage.FAILED}
-    chosen, skipped = [], []
+    chosen: list[GroupToRenew] = []
+    skipped: list[SkippedGroup] = []
     cluster = cache(partial(read_cluster, ports, settings.cluster, now=now))
     for group in sorted(groups, key=lambda one: (one.role is not Role.CONTROL_PLANE, one.name)):
         launches = read_or_unknown(partial(ports.launch_templates.launches, group))
@@ -78,14 +80,12 @@ def start_renewals(
             chosen.append(_group_report(group, found, lacks))
     if skipped and (names or not chosen):
         raise RefusedError("; ".join(one["reason"] for one in skipped))
-    requested = [one["group"] for one in chosen]
-    answer = _request(requested, ports, stop=False, dry_run=dry_run, now=now)
-    return answer | {"groups": chosen, "skipped": skipped}
+    return {**_request(chosen, ports, stop=False, dry_run=dry_run, now=now), "skipped": skipped}
 
 
 def stop_renewals(
     names: Sequence[str], admin: AdminPorts, settings: Settings, *, dry_run: bool, now: datetime
-) -> dict[str, Any]:
+) -> RenewAnswer:
     """Ask to stop the renewals of the named groups, or else all. None may be open.
 
     The answer also has those that have ended and are cleaning up, so that a caller can wait.
@@ -96,22 +96,23 @@ def stop_renewals(
     if others := [name for name in names if name not in running]:
         # A misspelt name must not look like a renewal that has stopped.
         _named(others, ports.autoscaling.groups(settings.cluster), settings.cluster)
-    chosen = [name for name in running if not names or name in names]
-    answer = _request(chosen, ports, stop=True, dry_run=dry_run, now=now)
-    return answer | {"groups": [{"group": name} for name in chosen]}
+    chosen: list[GroupToRenew] = [{"group": one} for one in running if not names or one in names]
+    return _request(chosen, ports, stop=True, dry_run=dry_run, now=now)
 
 
 def _request(
-    names: Sequence[str], ports: Ports, *, stop: bool, dry_run: bool, now: datetime
-) -> dict[str, Any]:
+    groups: list[GroupToRenew], ports: Ports, *, stop: bool, dry_run: bool, now: datetime
+) -> RenewAnswer:
+    names = [one["group"] for one in groups]
     if names and not dry_run:
         request_renewal(names, ports, stop=stop, now=now)
     renewals = [one for one in current_renewals(ports.store, now=now) if one.group in names]
-    return {
-        "would" if dry_run else "did": "renew",
+    answer: RenewAnswer = {
         "stop": stop,
-        "renewals": renewals_report(renewals),
+        "renewals": renewals_report(renewals) or [],
+        "groups": groups,
     }
+    return {"would": "renew", **answer} if dry_run else {"did": "renew", **answer}
 
 
 def _named(names: Sequence[str], groups: Sequence[Group], cluster: str) -> list[Group]:
@@ -131,11 +132,14 @@ def _unread(group: Group, launches: Launches | Unknown) -> str | None:
 
 def _group_report(
     group: Group, found: OutdatedMachines, lacks: Mapping[InstanceId, str]
-) -> dict[str, Any]:
-    machines = [
-        {"machine": member.id, "protected": is_kept(group, member)}
-        | outdated_report(found[member.id])
-        | {"without_place": lacks.get(member.id)}
+) -> GroupToRenew:
+    machines: list[MachineToRenew] = [
+        {
+            "machine": member.id,
+            "protected": is_kept(group, member),
+            **outdated_report(found[member.id]),
+            "without_place": lacks.get(member.id),
+        }
         for member in group.members
         if isinstance(found.get(member.id), Outdated)
     ]

@@ -2,16 +2,33 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Iterable, Sequence
 from datetime import datetime
-from typing import Any
+from typing import cast
 
-from functions.admin.control_planes import control_planes_report
+from functions.admin.answers.actions import DeadLetterReport
+from functions.admin.answers.machine import (
+    AlertReport,
+    ExplainedMachine,
+    MachineSummary,
+    PlannedStep,
+)
+from functions.admin.answers.overview import (
+    ExpiryReport,
+    GroupReport,
+    OverviewReport,
+    OwnControlPlanes,
+    PauseReport,
+    SuspendedGroup,
+    UpkeepReport,
+    ZonesReport,
+)
+from functions.admin.control_planes import control_plane_nodes, control_planes_report
 from functions.admin.dead_letters import InspectedLetter
 from functions.admin.drain_end import drain_end
 from functions.admin.explain import Explanation, Overview
 from functions.admin.other_hooks import other_hooks_report
-from functions.admin.renewal_report import is_kept, outdated_report, renewals_report, window_report
+from functions.admin.renewal_report import is_kept, outdated_report, renewals_report
 from functions.admin.restore_report import restore_report
 from functions.admin.shown import to_json_data
 from functions.control_planes.api_outage import api_address_warnings
@@ -21,8 +38,10 @@ from functions.domain.disruption.zones import majority_warnings
 from functions.domain.etcd.upkeep import Upkeep
 from functions.domain.machine.assess import missing_capacity
 from functions.domain.machine.facts import UNTIL_CORRECTED, Pause, Unknown
+from functions.domain.objects.history import Entry
 from functions.domain.objects.resources import Group, Node, Role, instance_id
 from functions.domain.policy.policy import Policy
+from functions.domain.policy.renewal_tags import read_renewal_tags
 from functions.domain.policy.repair_policy import repair_policy_of
 from functions.reconcile.cluster_snapshot import ClusterSnapshot
 from functions.reconcile.decision import Decision
@@ -33,70 +52,44 @@ from functions.zones.findings import majority_risks
 _BODY_SHOWN = 1000
 
 
-def decision_report(decision: Decision) -> dict[str, Any]:
-    """Return the facts about a machine, with the verdict and the plan that follow from them.
+def planned_steps(decision: Decision) -> list[PlannedStep]:
+    return [
+        cast(PlannedStep, {"step": step.NAME, **to_json_data(step)}) for step in decision.plan.steps
+    ]
 
-    `unknown` lists why facts could not be read.
 
-    `plan` has each step with its name and its fields. `refused` says why the plan must wait, and
-    `lifted_by` when it continues. Both are None without a refusal.
-    """
+def explained_report(explained: Explanation, history: Sequence[Entry] = ()) -> ExplainedMachine:
+    """Return the facts about one machine, with the verdict and the plan that follow from them."""
+    decision = explained.decision
     refusal = decision.refusal
-    steps = [{"step": step.NAME, **to_json_data(step)} for step in decision.plan.steps]
     return {
         "machine": decision.facts.instance_id,
         "verdict": decision.verdict.kind.value,
         "reason": decision.verdict.reason,
-        "plan": steps,
+        "plan": planned_steps(decision),
         "refused": refusal.reason if refusal else None,
         "lifted_by": (refusal.continues_when or None) if refusal else None,
         "unknown": list(decision.facts.unknowns),
         "facts": to_json_data(decision.facts),
+        "waits_for": _last_wait(decision, history[-1] if history else {}),
+        "only_observed": _is_only_observed(decision),
+        "alerts": [_alert(finding) for finding in explained.alerts],
+        "paused": str(explained.pause) if explained.pause else None,
+        "without_place": explained.without_place,
+        "possible_node": explained.possible_node,
+        "other_hooks": other_hooks_report(explained.other_hooks),
+        "drain_end": None,
+        "failing_steps": [],
+        **outdated_report(explained.outdated),
+        "renewals": renewals_report(explained.renewals),
+        "control_plane": to_json_data(explained.control_plane),
     }
-
-
-def explained_report(
-    explained: Explanation, history: Sequence[Mapping[str, Any]] = ()
-) -> dict[str, Any]:
-    """Return the report about one machine. For a control plane, it includes the state of etcd.
-
-    `waits_for` is what the last pass waited for, such as a disruption budget. Only its own calls
-    show that, so it comes from the history.
-    """
-    report = decision_report(explained.decision)
-    report["waits_for"] = _last_wait(explained.decision, history[-1] if history else {})
-    report["only_observed"] = _is_only_observed(explained.decision)
-    report["alerts"] = [_alert(finding) for finding in explained.alerts]
-    report["paused"] = str(explained.pause) if explained.pause else None
-    report["without_place"] = explained.without_place
-    report["possible_node"] = explained.possible_node
-    report["other_hooks"] = other_hooks_report(explained.other_hooks)
-    report |= outdated_report(explained.outdated)
-    report["renewals"] = renewals_report(explained.renewals)
-    if explained.control_plane:
-        report["control_plane"] = to_json_data(explained.control_plane)
-    return report
 
 
 def overview_report(
     overview: Overview, ec2: Ec2, *, cluster: str, at: datetime, api_server: str = ""
-) -> dict[str, Any]:
-    """Return a summary of each machine, and what concerns several machines, such as pauses.
-
-    - `held`: why Regrow does nothing at all, or None.
-    - `in_flight`: the dead workers that use a slot for their clean-up.
-    - `control_plane_nodes` and `control_planes`: see `control_planes_report`, which needs `ec2`.
-    - `other_nodes`: the Nodes of workers that Regrow does not manage.
-    - `pauses`: the current pauses. It is None if the table could not be read.
-    - `suspended`: the groups that have suspended processes.
-    - `alerts`: the alerts whose cause lasts.
-    - `groups`: what Regrow does in each group.
-    - `restore`: the open restore of etcd, or None.
-    - `renewals`: the latest renewal of each group. It is None if the table could not be read.
-    - `zones`: an impaired zone, the zonal shifts, Regrow's standby workers, and risks.
-    - `upkeep`: what expires on the control planes, the earliest first. None if it is not known.
-    - `api_warnings`: the risks of `api_server`, the address that `regrow install` has set.
-    """
+) -> OverviewReport:
+    """Return a summary of each machine, and what concerns several machines, such as pauses."""
     snapshot = overview.cluster
     every_join = [join for joins in snapshot.joins.values() for join in joins]
     joins = [join for join in every_join if join.is_open]
@@ -112,19 +105,19 @@ def overview_report(
         "held": overview.blocker,
         "machines": [_summary(decision, overview) for decision in overview.decisions],
         "alerts": [_alert(finding) for finding in overview.alerts],
-        "groups": [
-            _stage(group, snapshot.groups, overview.policy) | window_report(group, at)
-            for group in snapshot.groups
-        ],
+        "groups": [_group(one, snapshot.groups, overview.policy, at) for one in snapshot.groups],
         "open_cases": [to_json_data(case) for case in snapshot.cases.values()],
         "joining": [to_json_data(join) for join in joins],
         "in_flight": sorted(overview.in_flight),
         "nodes_without_machine": list(snapshot.nodes_without_machine),
         # A group whose new machines are still joining lacks nothing.
         "missing_capacity": [
-            missing_capacity(group) for group in snapshot.groups if group.missing_count
+            lack
+            for group in snapshot.groups
+            if group.missing_count and (lack := missing_capacity(group))
         ],
-        **planes,
+        "control_plane_nodes": control_plane_nodes(snapshot),
+        "control_planes": planes,
         "other_nodes": [
             {"node": node.name, "ready": node.ready} for node in snapshot.others_workers
         ],
@@ -139,12 +132,12 @@ def overview_report(
         "restore": restore_report(overview.restore) if overview.restore else None,
         "renewals": renewals_report(overview.renewals),
         "upkeep": _upkeep(overview.upkeep, overview) if overview.upkeep else None,
-        "zones": _zones(snapshot, planes.get("control_planes"), at),
+        "zones": _zones(snapshot, planes, at),
         "api_warnings": api_address_warnings(api_server, snapshot.control_plane_nodes),
     }
 
 
-def _zones(cluster: ClusterSnapshot, planes: Any, at: datetime) -> dict[str, Any]:
+def _zones(cluster: ClusterSnapshot, planes: OwnControlPlanes | None, at: datetime) -> ZonesReport:
     record, impairment = cluster.zones, cluster.zones.impairment
     of_others = [one["zone"] or "" for one in planes["machines"]] if planes else []
     warnings = majority_warnings(of_others) if len(of_others) > 1 else []
@@ -168,7 +161,7 @@ def _zones(cluster: ClusterSnapshot, planes: Any, at: datetime) -> dict[str, Any
     }
 
 
-def _upkeep(upkeep: Upkeep, overview: Overview) -> dict[str, Any]:
+def _upkeep(upkeep: Upkeep, overview: Overview) -> UpkeepReport:
     return {
         "read_at": upkeep.read_at.isoformat(),
         "waits_for": upkeep.waits_for or None,
@@ -178,7 +171,7 @@ def _upkeep(upkeep: Upkeep, overview: Overview) -> dict[str, Any]:
     }
 
 
-def _expiry(expiry: Expiry) -> dict[str, Any]:
+def _expiry(expiry: Expiry) -> ExpiryReport:
     certificate = expiry.certificate
     return {
         "what": expiry.what,
@@ -190,8 +183,7 @@ def _expiry(expiry: Expiry) -> dict[str, Any]:
     }
 
 
-def _alert(finding: Finding) -> dict[str, Any]:
-    """The fields have the names of the alert's attributes in SNS."""
+def _alert(finding: Finding) -> AlertReport:
     message = finding.message
     return {
         "alert": message.alert,
@@ -203,19 +195,24 @@ def _alert(finding: Finding) -> dict[str, Any]:
     }
 
 
-def _stage(group: Group, groups: Iterable[Group], policy: Policy) -> dict[str, Any]:
+def _group(group: Group, groups: Iterable[Group], policy: Policy, now: datetime) -> GroupReport:
     heals = policy.heals(group, groups)
     repair = repair_policy_of(group, policy.repair)
+    tags = read_renewal_tags(group.tags)
+    office_hours = tags.window and tags.window.as_office_hours
     return {
         "group": group.name,
         "heals": heals,
         "protected": policy.is_protected and group.role is Role.CONTROL_PLANE,
         "repairs": heals and bool(repair.silent or repair.impaired),
         "decides_joins": heals and not group.joins_by_itself,
+        "renew_window": str(tags.window) if tags.window else None,
+        "window_may_mean": str(office_hours) if office_hours else None,
+        "next_window": to_json_data(tags.next_opening(now)),
     }
 
 
-def _last_wait(decision: Decision, last_pass: Mapping[str, Any]) -> str | None:
+def _last_wait(decision: Decision, last_pass: Entry) -> str | None:
     is_same_wait = decision.plan.steps and last_pass.get("verdict") == decision.verdict.kind.value
     return (last_pass.get("then") or None) if is_same_wait else None
 
@@ -224,12 +221,7 @@ def _is_only_observed(decision: Decision) -> bool:
     return bool(decision.refusal and decision.refusal.observed)
 
 
-def _summary(decision: Decision, overview: Overview) -> dict[str, Any]:
-    """Return the most important facts about one machine.
-
-    `planned` has the names of the steps that are due. `then` says what Regrow waits for afterwards.
-    `step_reasons` has the reason of each planned step. `waits_for` is as in `explained_report`.
-    """
+def _summary(decision: Decision, overview: Overview) -> MachineSummary:
     machine, verdict = decision.facts.instance_id, decision.verdict
     other_hooks = overview.other_hooks.get(machine)
     group = verdict.group
@@ -248,6 +240,7 @@ def _summary(decision: Decision, overview: Overview) -> dict[str, Any]:
         "verdict": verdict.kind.value,
         "reason": verdict.reason,
         "planned": planned,
+        "steps": None,
         "then": waits[0] if waits else None,
         "refused": refusal.reason if refusal else None,
         "only_observed": _is_only_observed(decision),
@@ -262,8 +255,7 @@ def _summary(decision: Decision, overview: Overview) -> dict[str, Any]:
     }
 
 
-def _pause(pause: Pause) -> dict[str, Any]:
-    """Return a pause as data. `until` is None if it lasts until the operator corrects a tag."""
+def _pause(pause: Pause) -> PauseReport:
     until = None if pause.until == UNTIL_CORRECTED else pause.until.isoformat()
     return {
         "of": pause.subject,
@@ -273,12 +265,7 @@ def _pause(pause: Pause) -> dict[str, Any]:
     }
 
 
-def _suspended(group: Group) -> dict[str, Any]:
-    """Return the suspended processes of a group.
-
-    `until` is when Regrow resumes the launches that it has suspended. It never resumes processes
-    that the operator has suspended.
-    """
+def _suspended(group: Group) -> SuspendedGroup:
     until = group.launch_suspended_until
     return {
         "group": group.name,
@@ -287,12 +274,7 @@ def _suspended(group: Group) -> dict[str, Any]:
     }
 
 
-def dead_letter_report(letters: Iterable[InspectedLetter]) -> list[dict[str, Any]]:
-    """Return the dead letters as data.
-
-    `received` also counts how often this command has read the message. `stays` says why the message
-    cannot return to its queue.
-    """
+def dead_letter_report(letters: Iterable[InspectedLetter]) -> list[DeadLetterReport]:
     return [
         {
             "queue": inspected.letter.source.value,

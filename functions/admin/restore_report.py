@@ -2,8 +2,15 @@
 
 from __future__ import annotations
 
-from typing import Any
-
+from functions.admin.answers.etcd import (
+    EvidenceReport,
+    RefusalReport,
+    RemedyReport,
+    RestoreReport,
+    RestoreSource,
+    SnapshotReport,
+    SurvivorReport,
+)
 from functions.admin.shown import to_json_data
 from functions.control_planes.restore.restore_decision import silence
 from functions.domain.alerts.restore_texts import hook_warning, report
@@ -19,8 +26,7 @@ from functions.domain.etcd.restore import (
 )
 
 
-def evidence_report(evidence: Evidence) -> dict[str, Any]:
-    """`machines` has each control plane that is not proven to be terminated."""
+def evidence_report(evidence: Evidence) -> EvidenceReport:
     return {
         "has_quorum": evidence.has_quorum,
         "desired": evidence.desired,
@@ -30,7 +36,7 @@ def evidence_report(evidence: Evidence) -> dict[str, Any]:
     }
 
 
-def remedy_report(remedy: Remedy) -> dict[str, Any]:
+def remedy_report(remedy: Remedy) -> RemedyReport:
     return {
         "kind": remedy.kind.value,
         "reason": remedy.reason,
@@ -44,7 +50,7 @@ def remedy_report(remedy: Remedy) -> dict[str, Any]:
     }
 
 
-def refusal_report(refusal: NoRemedy) -> dict[str, Any]:
+def refusal_report(refusal: NoRemedy) -> RefusalReport:
     return {
         "obstacle": refusal.obstacle.value,
         "reason": refusal.reason,
@@ -52,17 +58,15 @@ def refusal_report(refusal: NoRemedy) -> dict[str, Any]:
     }
 
 
-def restore_report(restore: Restore) -> dict[str, Any]:
-    """`requested_at` is None for an automatic restore, and `source` until the data is chosen.
-
-    `report` has the lines of the alert about its end.
-    """
-    source = restore.source and {
-        "machine": restore.source.machine,
-        "revision": restore.source.revision,
-        "written_at": restore.source.written_at.isoformat(),
-        "snapshot": _snapshot(restore.source.snapshot),
-    }
+def restore_report(restore: Restore) -> RestoreReport:
+    source: RestoreSource | None = None
+    if restore.source:
+        source = {
+            "machine": restore.source.machine,
+            "revision": restore.source.revision,
+            "written_at": restore.source.written_at.isoformat(),
+            "snapshot": _snapshot(restore.source.snapshot),
+        }
     return {
         "number": restore.number,
         "open": restore.is_open,
@@ -80,8 +84,7 @@ def restore_report(restore: Restore) -> dict[str, Any]:
     }
 
 
-def _machine(machine: ControlPlane, evidence: Evidence) -> dict[str, Any]:
-    """`data` is yes, damaged, outdated, incomplete, no or unknown. `problem` explains the last."""
+def _machine(machine: ControlPlane, evidence: Evidence) -> SurvivorReport:
     state, instance = machine.state, machine.instance
     data, problem = "unknown", None
     if machine.is_survivor:
@@ -109,11 +112,11 @@ def _machine(machine: ControlPlane, evidence: Evidence) -> dict[str, Any]:
     }
 
 
-def _snapshot(snapshot: StoredSnapshot | None) -> dict[str, Any] | None:
+def _snapshot(snapshot: StoredSnapshot | None) -> SnapshotReport | None:
     return snapshot_report(snapshot) if snapshot else None
 
 
-def snapshot_report(snapshot: StoredSnapshot) -> dict[str, Any]:
+def snapshot_report(snapshot: StoredSnapshot) -> SnapshotReport:
     return {
         "key": snapshot.key,
         "at": snapshot.at.isoformat(),

@@ -9,6 +9,14 @@ from dataclasses import replace
 from datetime import UTC, datetime
 from typing import Any
 
+from functions.admin.answers.actions import ActionAnswer
+from functions.admin.answers.etcd import (
+    Intervals,
+    RestoreAnswer,
+    RestorePreview,
+    RestoreProgress,
+    SnapshotList,
+)
 from functions.admin.ports import AdminPorts
 from functions.admin.readiness_report import readiness_report, rehearsals_report
 from functions.admin.restore_report import (
@@ -51,21 +59,22 @@ _NOT_CREATED = NoRemedy(
 
 def preview_restore(
     admin: AdminPorts, settings: Settings, *, at: object = None, now: datetime
-) -> dict[str, Any]:
-    """Return the evidence, and the remedy or why there is none.
-
-    `accept` is what a request for this remedy must contain. `restore` is the latest restore. While
-    it is under way, the machines are not asked, and all other fields are None. `protected` means
-    that the control planes join by the operator's own script. With `at`, `chosen` is the last
-    snapshot up to that time, and `readiness` is about that one.
-    """
+) -> RestorePreview:
+    """Return the evidence, and the remedy or why there is none."""
     last = admin.table.restore()
-    answer: dict[str, Any] = {"cluster": settings.cluster, "at": now.isoformat()}
-    answer |= dict.fromkeys(("evidence", "readiness", "remedy", "accept", "refused"))
-    answer["protected"] = settings.policy.is_protected
-    answer["restore"] = restore_report(last) if last else None
+    answer: RestorePreview = {
+        "cluster": settings.cluster,
+        "at": now.isoformat(),
+        "evidence": None,
+        "readiness": None,
+        "remedy": None,
+        "accept": None,
+        "refused": None,
+        "protected": settings.policy.is_protected,
+        "restore": restore_report(last) if last else None,
+    }
     if _is_unprotected(settings):
-        return answer | {"refused": refusal_report(_NOT_CREATED)}
+        return {**answer, "refused": refusal_report(_NOT_CREATED)}
     if _is_under_way(last):
         return answer
     if chosen := _chosen(at, admin, now):
@@ -79,14 +88,14 @@ def preview_restore(
         answer["readiness"] = readiness_report(replace(ready, evidence=evidence), settings, now)
         answer["intervals"] = _intervals(admin, settings, now)
     if isinstance(remedy, NoRemedy):
-        return answer | {"refused": refusal_report(remedy)}
+        return {**answer, "refused": refusal_report(remedy)}
     consent = _consent_of(RestoreRequest.of(remedy, now))
-    return answer | {"remedy": remedy_report(remedy), "accept": consent}
+    return {**answer, "remedy": remedy_report(remedy), "accept": consent}
 
 
 def request_restore(
     accept: object, admin: AdminPorts, settings: Settings, *, at: object = None, now: datetime
-) -> dict[str, Any]:
+) -> ActionAnswer:
     """Store the request, and order a pass. `accept` is the field of the preview.
 
     Raises RefusedError if the remedy has become worse since the preview. The pass checks that
@@ -115,10 +124,10 @@ def request_restore(
     return {"did": "restore", "at": now.isoformat(), "after": after}
 
 
-def stop_restore(admin: AdminPorts, *, dry_run: bool, now: datetime) -> dict[str, Any]:
+def stop_restore(admin: AdminPorts, *, dry_run: bool, now: datetime) -> RestoreAnswer:
     """`restore` in the answer is the restore that will end, or None if none is open."""
     last = admin.table.restore()
-    answer = {"did": "nothing", "at": now.isoformat(), "restore": None}
+    answer: RestoreAnswer = {"did": "nothing", "at": now.isoformat(), "restore": None}
     if last is None or not last.is_open:
         return answer
     if not dry_run:
@@ -131,7 +140,7 @@ def stop_restore(admin: AdminPorts, *, dry_run: bool, now: datetime) -> dict[str
 
 def request_rehearsal(
     admin: AdminPorts, settings: Settings, *, dry_run: bool, now: datetime
-) -> dict[str, Any]:
+) -> ActionAnswer:
     """The request is answered when `rehearsals.checked_at` of the progress is not before `at`."""
     groups = admin.ports.autoscaling.groups(settings.cluster)
     if not has_restores(groups, settings):
@@ -146,7 +155,7 @@ def request_rehearsal(
     return {"did": "rehearse", "at": now.isoformat()}
 
 
-def restore_progress(admin: AdminPorts, *, now: datetime) -> dict[str, Any]:
+def restore_progress(admin: AdminPorts, *, now: datetime) -> RestoreProgress:
     last = admin.table.restore()
     return {
         "at": now.isoformat(),
@@ -155,7 +164,7 @@ def restore_progress(admin: AdminPorts, *, now: datetime) -> dict[str, Any]:
     }
 
 
-def list_snapshots(admin: AdminPorts, *, at: object, now: datetime) -> dict[str, Any]:
+def list_snapshots(admin: AdminPorts, *, at: object, now: datetime) -> SnapshotList:
     until = now if at is None else _past_time(at, now)
     found = _snapshots(admin, until, _LISTED, now)
     return {"at": now.isoformat(), "snapshots": [snapshot_report(one) for one in found]}
@@ -194,13 +203,12 @@ def _past_time(at: object, now: datetime) -> datetime:
     return time.astimezone(UTC)
 
 
-def _intervals(admin: AdminPorts, settings: Settings, now: datetime) -> dict[str, Any]:
-    """`frequent_s` is the true interval of frequent snapshots, or None if none are taken."""
+def _intervals(admin: AdminPorts, settings: Settings, now: datetime) -> Intervals:
     wanted = settings.policy.frequent_snapshot_every
     newest = admin.ports.store.frequent_snapshots(until=now, count=1)
     return {
         "regular_s": settings.snapshot_every.total_seconds(),
-        "wanted_s": wanted and wanted.total_seconds(),
+        "wanted_s": wanted.total_seconds() if wanted else None,
         "frequent_s": next((one.every_s for one in newest if is_current(one, now, wanted)), None),
     }
 

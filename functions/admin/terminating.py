@@ -7,8 +7,8 @@ from __future__ import annotations
 
 from collections.abc import Collection, Iterable
 from datetime import datetime
-from typing import Any
 
+from functions.admin.answers.actions import ActionAnswer
 from functions.admin.ports import AdminPorts
 from functions.control_planes.observe_etcd import probe_without_kubernetes
 from functions.domain.alerts.alert_texts import sentence
@@ -44,7 +44,7 @@ def start_drill(
     *,
     dry_run: bool,
     now: datetime,
-) -> dict[str, Any]:
+) -> ActionAnswer:
     """Terminate one worker without a shutdown, and return which one.
 
     Refuse this if the cluster is not complete or a case is open. A drill must not add a second
@@ -71,7 +71,7 @@ def start_drill(
     worker, group = _choose_worker(machine, worker_groups, settings.policy.mode, spared)
     # The operator may suspend launches on purpose, to drill a loss that lasts.
     _refuse_if_restricted(worker, group, (), admin, settings, now)
-    answer = {
+    answer: ActionAnswer = {
         "group": group.name,
         "machine": worker,
         "how": "terminated with no shutdown of its operating system",
@@ -84,7 +84,7 @@ def start_drill(
 
 def replace_machine(
     machine: InstanceId, admin: AdminPorts, settings: Settings, *, dry_run: bool, now: datetime
-) -> dict[str, Any]:
+) -> ActionAnswer:
     """Ask the machine's group to terminate it and to launch another one.
 
     The group's lifecycle hook holds the machine until Regrow has drained it.
@@ -103,7 +103,11 @@ def replace_machine(
     hold = Hold.of(group, admin.ports.autoscaling.own_hooks(group.name), settings.policy)
     if needed := needed_by_etcd([machine], group, groups, hold, admin, settings):
         raise RefusedError(str(needed))
-    answer = {"group": group.name, "machine": machine, "how": "drained, then terminated"}
+    answer: ActionAnswer = {
+        "group": group.name,
+        "machine": machine,
+        "how": "drained, then terminated",
+    }
     if hold is Hold.NOT_AT_ALL:
         answer["how"] = "terminated without a drain"
         answer["warning"] = f"{group.name} lacks Regrow's terminate hook"
@@ -116,7 +120,7 @@ def replace_machine(
 
 def _risk(
     machine: InstanceId, group: Group, admin: AdminPorts, settings: Settings, now: datetime
-) -> dict[str, Any]:
+) -> ActionAnswer:
     """Return what the gate says about the termination. The operator decides about it."""
     try:
         cluster = read_cluster(admin.ports, settings.cluster, now=now)
@@ -124,12 +128,12 @@ def _risk(
         restrictions = Restrictions(settings.cluster, settings.policy, cluster.groups, (), now)
         gate = read_gate([asked], restrictions, cluster, admin.ports)
     except (RetryableError, ConfigurationError) as error:
-        return {"risk": f"Regrow cannot tell where its pods would go: {error}."}
+        return {"risks": [f"Regrow cannot tell where its pods would go: {error}."]}
     denials = gate.objections(asked)
     notes = [f"Note that {one.reason}.{_CONSEQUENCES.get(one.question, '')}" for one in denials]
     if isinstance(gate.workloads, Unknown):
         notes.append(f"Regrow cannot tell where its pods would go: {gate.workloads.reason}.")
-    return {"risk": " ".join(notes), "risks": notes} if notes else {}
+    return {"risks": notes} if notes else {}
 
 
 def needed_by_etcd(

@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 from datetime import datetime
-from typing import Any
 
+from functions.admin.answers.overview import ImageReport, OfInstallation
 from functions.admin.shown import to_json_data
 from functions.domain.alerts.image_age import how_to_patch
 from functions.domain.machine.facts import Unknown, read_or_unknown
@@ -16,13 +16,12 @@ from functions.sweep.image_check import read_images
 
 def versions_report(
     cluster: ClusterSnapshot, ports: Ports, settings: Settings, *, now: datetime
-) -> dict[str, Any]:
-    """Each field is None if it cannot be read. `advice` is None unless the image is old."""
+) -> OfInstallation:
     images = read_or_unknown(lambda: read_images(cluster, ports))
     # A silent API server would cost its timeout once more.
     version = None if cluster.kubernetes_unreadable else read_or_unknown(ports.kubernetes.version)
     advice = how_to_patch(is_created=not settings.api_server)
-    listed = None
+    listed: list[ImageReport] | None = None
     if not isinstance(images, Unknown):
         listed = [
             {

@@ -132,7 +132,9 @@ def translate_errors(service: str, what: str) -> Iterator[None]:
         if code in _CONFIGURATION_ERRORS:
             kind = FailureKind.AWS_DENIES if code in _DENIALS else FailureKind.OTHER
             raise ConfigurationError(message, kind=kind) from error
-        raise RetryableError(message) from error
+        is_gone = code.startswith("InvalidLaunchTemplate") and "NotFound" in code
+        kind = FailureKind.NO_TEMPLATE if is_gone else FailureKind.OTHER
+        raise RetryableError(message, kind=kind) from error
     except (BotoCoreError, ResponseParserError) as error:
         raise RetryableError(f"{service} {what}: {error}") from error
 

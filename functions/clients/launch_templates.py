@@ -8,7 +8,7 @@ from functions.clients.aws import translate_errors
 from functions.domain.disruption.outdated import Launch, Launches
 from functions.domain.machine.facts import Unknown, read_or_unknown
 from functions.domain.objects.resources import Group, LaunchOption, TemplateVersion
-from functions.errors import RetryableError
+from functions.errors import FailureKind, RetryableError
 
 _PARAMETER = "resolve:ssm:"
 
@@ -57,7 +57,10 @@ class LaunchTemplatesClient:
             )
         if not answer["LaunchTemplateVersions"]:
             name = template.name or template.id
-            raise RetryableError(f"the launch template {name} has no version {template.version}")
+            raise RetryableError(
+                f"the launch template {name} has no version {template.version}",
+                kind=FailureKind.NO_TEMPLATE,
+            )
         return dict(answer["LaunchTemplateVersions"][0])
 
 

@@ -178,4 +178,4 @@ def plan_replacement(
         return Plan((snapshot, Requeue(LATER, f"{instance} is replaced after a snapshot")))
     record = RepairRecord(instance, machine.group.name, state.at, condition=MEMBER_DOWN)
     replacement = ReplaceInstance(record, "its etcd member does not answer")
-    return Plan((replacement, Requeue(LATER, "Regrow waits for the result of replace")))
+    return Plan((replacement, Requeue(LATER, "the repair step replace has no result yet")))

@@ -13,7 +13,6 @@ from functions.control_planes.control_plane_findings import (
 from functions.control_planes.stored_snapshots import newest_snapshots
 from functions.domain.alerts import restore_texts
 from functions.domain.alerts.messages import MUST_LAST, Finding
-from functions.domain.etcd import quorum
 from functions.domain.etcd.control_plane import ControlPlaneState
 from functions.domain.etcd.members import Etcd
 from functions.domain.etcd.restore import (
@@ -93,12 +92,7 @@ def alert_quorum_lost(
     if isinstance(etcd, Etcd):
         status = answering_voters(etcd)
         newest = read_or_unknown(lambda: newest_snapshots(ports.store, now)[0])
-        finding = quorum_lost(etcd, newest, settings)
-        facts, _, commands = finding.message.text.partition("\n")
-        if not quorum.is_lost(etcd):
-            facts = "A restore that did not finish has left etcd without an API server."
-        text = f"{facts} {outlook}".rstrip() + f"\n{commands}"
-        finding = replace(finding, message=replace(finding.message, text=text))
+        finding = quorum_lost(etcd, newest, settings, outlook)
     elif isinstance(evidence, Evidence) and _shows_loss(evidence):
         status = etcd.reason
         message = restore_texts.nobody_answers(settings.cluster, outlook)

@@ -27,14 +27,21 @@ def answering_voters(etcd: Etcd) -> str:
     return f"{len(answering)} of {len(etcd.voters)} voters answer ({', '.join(answering)})"
 
 
-def quorum_lost(etcd: Etcd, newest: StoredSnapshot | Unknown | None, settings: Settings) -> Finding:
+def quorum_lost(
+    etcd: Etcd, newest: StoredSnapshot | Unknown | None, settings: Settings, outlook: str = ""
+) -> Finding:
     silent = "; ".join(str(voter) for voter in etcd.voters if not voter.responds)
     bucket = f"s3://{settings.snapshot_bucket}"
     snapshot = f"Snapshots are in {bucket}."
     if isinstance(newest, StoredSnapshot):
         snapshot = f"The newest snapshot is {bucket}/{newest.key} of {newest.at:%F %T} UTC."
-    status = answering_voters(etcd)
-    message = alert_texts.etcd_quorum_lost(settings.cluster, status, silent, snapshot)
+    facts = (
+        f"Only {answering_voters(etcd)}. These do not answer: {silent}. Kubernetes accepts no "
+        f"changes. Do not terminate a control plane that may still have etcd's data. {snapshot}"
+    )
+    if not quorum.is_lost(etcd):
+        facts = "A restore that did not finish has left etcd without an API server."
+    message = alert_texts.etcd_quorum_lost(settings.cluster, f"{facts} {outlook}".rstrip())
     return Finding(message, must_last=_QUORUM_LOST_FOR)
 
 

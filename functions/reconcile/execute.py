@@ -9,6 +9,7 @@ from typing import assert_never
 
 from functions.domain.disruption.gate import Permit
 from functions.domain.machine.facts import Facts, Unknown
+from functions.domain.objects.history import FailedCall
 from functions.domain.objects.resources import Node
 from functions.errors import ConfigurationError, FailureKind, RefusedError, RetryableError
 from functions.reconcile.plan import (
@@ -122,7 +123,7 @@ class Failure:
     def of_reading(cls, unread: Unknown | None) -> Failure | None:
         return cls(READING, unread.reason, unread.kind) if unread else None
 
-    def to_entry(self) -> dict[str, str]:
+    def to_entry(self) -> FailedCall:
         return {"step": self.step, "cause": self.cause, "kind": self.kind.value}
 
 

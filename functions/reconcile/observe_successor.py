@@ -6,7 +6,6 @@ from collections.abc import Collection
 from dataclasses import replace
 from datetime import datetime, timedelta
 
-from functions.domain.disruption.outdated import means_no_template
 from functions.domain.disruption.placement import Room
 from functions.domain.disruption.successor import (
     LAUNCHED_WITHIN,
@@ -19,7 +18,7 @@ from functions.domain.machine.facts import Absent, Facts, ManagedGroups, Unknown
 from functions.domain.machine.unplaced_pods import Places
 from functions.domain.objects.notice import Cause
 from functions.domain.objects.resources import LAUNCH_PROCESS, Group, Node, Pod
-from functions.errors import ConfigurationError, RetryableError
+from functions.errors import ConfigurationError, FailureKind, RetryableError
 from functions.reconcile.cluster_snapshot import ClusterSnapshot, has_terminate_hook
 from functions.reconcile.plans.successor import needs_successor
 from functions.reconcile.ports import Ports
@@ -134,7 +133,7 @@ def launch_obstacle(group: Group, ports: Ports, now: datetime) -> str | None:
         ports.log.info("launches_unread", group=group.name, reason=str(denied))
         return None
     except RetryableError as failure:
-        if means_no_template(str(failure)):
+        if failure.kind is FailureKind.NO_TEMPLATE:
             return f"the launch template of {group.name} is gone"
         raise
     return error and f"the last launch of {group.name} has failed ({error})"

@@ -12,6 +12,7 @@ from datetime import datetime
 from functions.domain.machine.assess import Verdict, VerdictKind
 from functions.domain.machine.facts import Absent, Facts, Unknown, read_or_unknown
 from functions.domain.machine.observation import Observation
+from functions.domain.objects.history import Entry
 from functions.domain.objects.resources import InstanceId
 from functions.reconcile.plan import STEP_WORDS, AlertLaunchFailed, Plan, Requeue, RestartService
 from functions.reconcile.ports import Table
@@ -59,8 +60,8 @@ def record_observation(
     new_observation = Observation(machine, group, kind, verdict.reason, steps, now)
     store.save_observation(new_observation)
     listed = ", ".join(STEP_WORDS[step] for step in steps if step in STEP_WORDS)
-    entry: dict[str, object] = {
-        "because": "Regrow only observes",
+    entry: Entry = {
+        "only_observed": True,
         "verdict": kind,
         "reason": verdict.reason,
         "steps": [],

@@ -15,6 +15,7 @@ from functions.domain.machine.pause_settings import (
     annotation_pause_key,
     is_paused_by_annotation,
 )
+from functions.domain.objects.history import DoneStep, Entry
 from functions.domain.objects.requests import ReconcileRequest
 from functions.domain.objects.resources import InstanceId, Node
 from functions.errors import (
@@ -33,7 +34,14 @@ from functions.reconcile.notify import (
 )
 from functions.reconcile.observe_workloads import note_refusal
 from functions.reconcile.observing import is_trouble, record_observation
-from functions.reconcile.plan import STEP_WORDS, DeletePods, OpenCase, RecordRebalanceNotice
+from functions.reconcile.plan import (
+    STEP_WORDS,
+    CompleteHook,
+    DeletePods,
+    OpenCase,
+    RecordRebalanceNotice,
+    Step,
+)
 from functions.reconcile.ports import Ports
 from functions.reconcile.steps.evidence import EvidenceSaver
 from functions.settings import Settings
@@ -253,24 +261,9 @@ def _write_history(
     *,
     now: datetime,
 ) -> None:
-    """Add the pass to the machine's history. The entry has these fields:
-
-    - `because`: why the pass was requested.
-    - `verdict`, `reason`: the verdict about the machine, and its reason.
-    - `steps`: the steps that have changed something, each with its time and its reason.
-    - `then`: what the pass waited for at its end.
-    - `waits_in`: the step that waited, if one did.
-    - `failure`: the call that ended the pass, if one did, with its `step`, `cause` and `kind`.
-    - `lifted_by`: what ends the refusal. It is there only if the refusal names that.
-    - `failed_steps`: the steps that failed without ending the pass, each with its `cause`. It is
-      there only if there are any. If the pass has nothing else to record, the entry has no verdict
-      and no reason, so that it begins no incident.
-    """
-    steps = [
-        {"step": done.step.NAME, "at": done.at.isoformat(), "reason": done.step.reason}
-        for done in outcome.completed
-    ]
-    entry: dict[str, object] = {
+    """Add the pass to the machine's history."""
+    steps = [_done_step(done.step, done.at) for done in outcome.completed]
+    entry: Entry = {
         "because": request.reason,
         "verdict": decision.verdict.kind.value,
         "reason": decision.verdict.reason,
@@ -288,6 +281,13 @@ def _write_history(
         if not (steps or decision.refusal or outcome.is_waiting or outcome.failed):
             del entry["verdict"], entry["reason"]
     ports.store.write_history(request.instance, now, entry)
+
+
+def _done_step(step: Step, at: datetime) -> DoneStep:
+    done: DoneStep = {"step": step.NAME, "at": at.isoformat(), "reason": step.reason}
+    if isinstance(step, CompleteHook) and step.begins_join:
+        done["begins_join"] = True
+    return done
 
 
 def _alert_repeated_failure(

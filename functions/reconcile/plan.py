@@ -452,6 +452,8 @@ class CompleteHook(_Step):
     reason: str
     abandon: bool = False
     is_drained: bool = False
+    # It gives a control plane its turn to join.
+    begins_join: bool = False
 
     def node_event(self) -> NodeEvent | None:
         return NodeEvent("Drained", self.reason) if self.is_drained else None
@@ -636,10 +638,6 @@ class DeleteJoinCertificates(_Step):
     instance: InstanceId
     asked: InstanceId | None
     reason: str
-
-
-TURN_TO_JOIN = "it is its turn to join"
-"""The reason of a launch hook that ends before the join. The history must not call that joined."""
 
 
 @dataclass(frozen=True)

@@ -16,7 +16,7 @@ from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, S
 from concurrent.futures import Executor, ThreadPoolExecutor
 from dataclasses import dataclass
 from datetime import datetime, timedelta
-from typing import Any, Protocol
+from typing import Protocol
 
 from functions.domain.alerts.messages import (
     WARNING,
@@ -57,6 +57,7 @@ from functions.domain.machine.pod_marks import Sibling, SilentHosts, Undone
 from functions.domain.machine.sandboxes import PodEvent
 from functions.domain.machine.silent_hosts import PROBE_TIMEOUT_S, Host, Probe
 from functions.domain.machine.unplaced_pods import DrainRecord
+from functions.domain.objects.history import Entry
 from functions.domain.objects.join_records import Admission, Invitation, JoinRecord
 from functions.domain.objects.leases import Lease, LeaseReading
 from functions.domain.objects.lifecycle_hooks import LifecycleHook
@@ -917,7 +918,7 @@ class Table(Protocol):
     def end_snapshot(self, snapshot: RunningSnapshot) -> None:
         """Delete the record that this snapshot has begun, so that the next one may begin."""
 
-    def history(self, instance: InstanceId) -> tuple[dict[str, Any], ...]:
+    def history(self, instance: InstanceId) -> tuple[Entry, ...]:
         """Return the history of one machine, oldest first.
 
         In each entry, `then` is what the pass waited for at its end.
@@ -928,7 +929,7 @@ class Table(Protocol):
     def evidence(self, machine: InstanceId, *, now: datetime) -> tuple[MachineEvidence, ...]:
         """Return the latest that have not expired, oldest first."""
 
-    def write_history(self, instance: InstanceId, at: datetime, entry: dict[str, object]) -> None:
+    def write_history(self, instance: InstanceId, at: datetime, entry: Entry) -> None:
         """Add an entry to the machine's history. It must be data that JSON can hold."""
 
 

@@ -18,6 +18,7 @@ from functions.domain.alerts import alert_texts
 from functions.domain.alerts.messages import Finding
 from functions.domain.alerts.urgency import GROUP_PAGES_AFTER, Incident
 from functions.domain.machine.facts import InstanceRecord, Unknown, read_or_unknown
+from functions.domain.objects.history import Entry
 from functions.domain.objects.requests import QueuedRequest
 from functions.domain.objects.resources import LAUNCH_PROCESS, Group, InstanceId, Role
 from functions.domain.policy.circuit_breaker import CircuitBreaker, leases_unreadable
@@ -285,7 +286,7 @@ def _open_breakers(found: SweepResult, ports: Ports, settings: Settings, *, now:
 def _record_breakers(breakers: list[CircuitBreaker], ports: Ports, *, now: datetime) -> None:
     """Add the circuit breakers to the history of the cluster. A failure is only logged."""
     reasons = {breaker.scope: breaker.reason for breaker in breakers}
-    entry: dict[str, object] = {"brakes": reasons, "then": "they close by themselves"}
+    entry: Entry = {"brakes": reasons, "then": "they close by themselves"}
     try:
         ports.store.write_history(CLUSTER_HISTORY, now, entry)
     except (RetryableError, ConfigurationError) as error:

@@ -14,6 +14,7 @@ from functions.domain.alerts.messages import Finding
 from functions.domain.disruption.zones import ZonalShift, ZoneRecord
 from functions.domain.machine.facts import Unknown, read_or_unknown
 from functions.domain.machine.silent_hosts import Probe
+from functions.domain.objects.history import Entry
 from functions.domain.objects.leases import (
     CHECK_EVERY,
     DEFAULT_TOLERATION,
@@ -317,7 +318,7 @@ def _write_history(step: ZoneStep, ports: Ports, at: datetime) -> None:
     machines: Iterable[InstanceId] = step.machines
     name = step.call.value
     ports.log.info("zone_step", step=name, group=step.group, machines=machines, reason=step.reason)
-    entry: dict[str, object] = {"zone_step": name, "group": step.group, "reason": step.reason}
+    entry: Entry = {"zone_step": name, "group": step.group, "reason": step.reason}
     try:
         for machine in machines:
             ports.store.write_history(machine, at, entry)

@@ -7,6 +7,7 @@ from typing import Any
 
 from botocore.exceptions import BotoCoreError, ClientError
 
+from functions.admin.answers.history import SavedEvidence
 from functions.domain.machine.known_lines import without_secrets
 from functions.domain.objects.printable import printable
 from infra.node.journals import MATCHES
@@ -16,7 +17,7 @@ from regrow.aws.backups import opened
 _MOST_BYTES = 2_000_000
 
 
-def with_journals(evidence: dict[str, Any], session: Any) -> dict[str, Any]:
+def with_journals(evidence: SavedEvidence, session: Any) -> SavedEvidence:
     """Add each journal to `parts`, or the reason to `unread`."""
     bucket, _, key = evidence["journals"].removeprefix("s3://").partition("/")
     unread = dict(evidence["unread"])

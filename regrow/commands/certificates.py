@@ -5,6 +5,7 @@ from __future__ import annotations
 import sys
 from collections.abc import Iterable
 from datetime import UTC, datetime
+from typing import TYPE_CHECKING
 
 import click
 
@@ -13,6 +14,9 @@ from regrow.basics.advice import follow_up
 from regrow.commands.options import of_a_cluster
 from regrow.errors import IN_TROUBLE, NotReadError, deployment_errors
 from regrow.installation import Installation, Target
+
+if TYPE_CHECKING:
+    from functions.admin.answers.overview import OverviewReport
 
 
 @click.command()
@@ -41,16 +45,16 @@ def certificates(
     if recover:
         _recover(installation, target, confirmation, replace_workers=replace_workers)
         return
-    overview = installation.read({"do": "explain"})
-    upkeep = overview.get("upkeep")
+    overview: OverviewReport = installation.read({"do": "explain"})
+    upkeep = overview["upkeep"]
     if not upkeep or not upkeep["expires"]:
         raise NotReadError(
             "Regrow has read no certificates here. It reads them in clusters from `regrow create`, "
             "and after `regrow protect`. To ask the machines whether any has expired: "
             + follow_up("regrow", "certificates", "--recover", "--dry-run")
         )
-    show(upkeep, certificates_text.listing(overview), target.output)
-    sys.exit(IN_TROUBLE if certificates_text.has_expired(overview) else 0)
+    show(upkeep, certificates_text.listing(upkeep, overview), target.output)
+    sys.exit(IN_TROUBLE if certificates_text.has_expired(upkeep, overview) else 0)
 
 
 def _recover(

@@ -2,11 +2,16 @@
 
 from __future__ import annotations
 
+from typing import TYPE_CHECKING
+
 import click
 
 from regrow.asking import Confirmation, ask_first
 from regrow.commands.options import of_a_cluster
 from regrow.installation import Target
+
+if TYPE_CHECKING:
+    from functions.admin.answers.actions import DeadLetters
 
 
 @click.command("dead-letters")
@@ -24,6 +29,6 @@ def dead_letters(target: Target, action: str | None, confirmation: Confirmation)
             f"Cluster {installation.cluster}: Each valid event that `regrow dead-letters` lists "
             "will return to its queue."
         )
-    answer = installation.act({"do": action or "dead-letters"})
+    answer: DeadLetters = installation.act({"do": action or "dead-letters"})
     text = dead_letters_text.dead_letters(answer)
     show(answer, text, target.output)

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import sys
-from typing import Any
+from typing import TYPE_CHECKING
 
 import click
 
@@ -15,6 +15,10 @@ from regrow.errors import (
     NotReadError,
 )
 from regrow.installation import Installation, Target
+
+if TYPE_CHECKING:
+    from functions.admin.answers.etcd import EtcdReport, RestorePreview
+    from functions.admin.answers.overview import OverviewReport
 
 
 @click.command()
@@ -28,11 +32,11 @@ def etcd(target: Target) -> None:
     from regrow.texts.output import show
 
     installation = target.installation()
-    overview = installation.read({"do": "explain"})
+    overview: OverviewReport = installation.read({"do": "explain"})
     control_plane = overview["control_plane"]
     if control_plane is None:
         reason = overview["held"] or "Regrow manages no control plane of this cluster."
-        if not overview["held"] and overview.get("control_planes"):
+        if not overview["held"] and overview["control_planes"]:
             reason += f" To let it read and save etcd: {follow_up('regrow', 'protect')}"
         raise NotReadError(printable(reason))
     etcd_state = control_plane["etcd"]
@@ -43,11 +47,11 @@ def etcd(target: Target) -> None:
         )
     preview, readiness = _readiness(installation)
     text = etcd_text.members(control_plane, readiness)
-    show(control_plane | {"restore": preview}, text, target.output)
+    show({**control_plane, "restore": preview}, text, target.output)
     sys.exit(_etcd_exit_code(etcd_state))
 
 
-def _readiness(installation: Installation) -> tuple[dict[str, Any] | None, str]:
+def _readiness(installation: Installation) -> tuple[RestorePreview | None, str]:
     """Return the dry run of a restore, and its text. A failure must not hide etcd's members."""
     from regrow.texts import restore_text
 
@@ -58,15 +62,15 @@ def _readiness(installation: Installation) -> tuple[dict[str, Any] | None, str]:
     return preview, restore_text.readiness(preview)
 
 
-def _etcd_exit_code(etcd_state: dict[str, Any]) -> int:
+def _etcd_exit_code(etcd_state: EtcdReport) -> int:
     """Return 0 if etcd has no alarm and may lose a voter, and IN_TROUBLE otherwise.
 
     So an etcd with a single member is always in trouble, although it works.
     """
-    from regrow.texts import etcd_text
+    from functions.admin.cluster_health import voters_that_may_fail
 
     has_alarms = any(member["alarms"] for member in etcd_state["members"])
-    has_spare_voter = etcd_text.voters_that_may_fail(etcd_state) > 0
+    has_spare_voter = voters_that_may_fail(etcd_state) > 0
     if has_spare_voter and not has_alarms:
         return 0
     return IN_TROUBLE

@@ -2,11 +2,16 @@
 
 from __future__ import annotations
 
+from typing import TYPE_CHECKING
+
 import click
 
 from regrow.commands.options import of_a_cluster, with_context
 from regrow.installation import Target, refuse_unknown_machine
 from regrow.operations.explaining import begin_explaining
+
+if TYPE_CHECKING:
+    from functions.admin.answers.machine import ExplainedMachine
 
 
 @click.command()
@@ -19,7 +24,7 @@ def explain(target: Target, machine: str) -> None:
     from regrow.texts import machine_text
     from regrow.texts.output import show
 
-    report = answer()
+    report: ExplainedMachine = answer()
     refuse_unknown_machine(report)
     text = machine_text.explanation(report, installed=installation is not None)
     show(report, text, target.output)

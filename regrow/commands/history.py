@@ -4,12 +4,15 @@ from __future__ import annotations
 
 from datetime import UTC, datetime, timedelta
 from pathlib import Path
-from typing import Any
+from typing import TYPE_CHECKING, Any, cast
 
 import click
 
 from regrow.commands.options import minutes_of, of_a_cluster, with_html
 from regrow.installation import Installation, Target, refuse_unknown_machine
+
+if TYPE_CHECKING:
+    from functions.admin.answers.history import Report, SavedEvidence
 
 
 @click.command()
@@ -53,19 +56,20 @@ def history(
     from regrow.texts.output import show
 
     read = read_patiently if wait else Installation.read
-    report = read(installation, {"do": "report", "machine": machine})
+    report: Report = read(installation, {"do": "report", "machine": machine})
     # From here on the id is used, because a new machine may take over the name.
-    machine = str(report["machine"])
+    machine = report["machine"]
     # `explain` reads the whole cluster, so it is the last resort.
     if not report["history"] and not report.get("has_record"):
         refuse_unknown_machine(read(installation, {"do": "explain", "machine": machine}))
     if wait:
         report = follow(installation, machine)
-    saved = _read_evidence(installation, machine, is_needed=evidence) if evidence or html else {}
+    saved = _read_evidence(installation, machine, is_needed=evidence) if evidence or html else []
+    with_evidence: Report = {**report, "evidence": saved}
     if evidence:
         from regrow.texts.evidence_text import evidence_text
 
-        recent = _since(start, report | saved)
+        recent = _since(start, with_evidence)
         show(recent, evidence_text(machine, recent["evidence"]), target.output)
     # `follow` has already shown each step as text.
     elif not wait or target.output == "json":
@@ -78,24 +82,25 @@ def history(
     if html:
         from regrow.texts.case_page import write_page
 
-        write_page(report | saved, html)
+        write_page(with_evidence, html)
 
 
-def _read_evidence(installation: Installation, machine: str, *, is_needed: bool) -> dict[str, Any]:
+def _read_evidence(
+    installation: Installation, machine: str, *, is_needed: bool
+) -> list[SavedEvidence]:
     from regrow.aws.journals import with_journals
 
     try:
-        answer = installation.read({"do": "report", "machine": machine, "evidence": True})
+        answer: Report = installation.read({"do": "report", "machine": machine, "evidence": True})
     except click.ClickException as error:
         if is_needed:
             raise
         click.echo(f"The page lacks the evidence: {error.message}", err=True)
-        return {}
-    saved = [
+        return []
+    return [
         with_journals(one, installation.account) if one["journals"] else one
-        for one in answer.get("evidence", ())
+        for one in answer["evidence"]
     ]
-    return {"evidence": saved}
 
 
 def _show_overview(installation: Installation, start: datetime | None, output: str) -> None:
@@ -118,7 +123,7 @@ def _start_of_period(since: str | None) -> datetime | None:
     return datetime.now(UTC) - period
 
 
-def _since(start: datetime | None, report: dict[str, Any]) -> dict[str, Any]:
+def _since(start: datetime | None, report: Report) -> Report:
     """Return the report without what ended before `start`. Problems that still last stay in it.
 
     If `start` is None, the report stays whole. Open cases and joins always stay.
@@ -132,7 +137,7 @@ def _since(start: datetime | None, report: dict[str, Any]) -> dict[str, Any]:
             return True
         return datetime.fromisoformat(end) >= start
 
-    recent = dict(report)
+    recent: Any = dict(report)
     # Each list of the report has its own field for the time at which an entry ended.
     end_fields = {
         "history": "at",
@@ -143,5 +148,5 @@ def _since(start: datetime | None, report: dict[str, Any]) -> dict[str, Any]:
     }
     for part, end_field in end_fields.items():
         if part in report:
-            recent[part] = [entry for entry in report[part] if is_recent(entry[end_field])]
-    return recent
+            recent[part] = [entry for entry in recent[part] if is_recent(entry[end_field])]
+    return cast("Report", recent)

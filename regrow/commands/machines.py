@@ -2,12 +2,17 @@
 
 from __future__ import annotations
 
+from typing import TYPE_CHECKING
+
 import click
 
 from functions.domain.objects.printable import quoted
 from regrow.commands.options import of_a_cluster, with_context
 from regrow.installation import Target
 from regrow.operations.explaining import begin_explaining
+
+if TYPE_CHECKING:
+    from functions.admin.answers.overview import OverviewReport
 
 
 @click.command()
@@ -22,7 +27,7 @@ def machines(target: Target, group: str | None) -> None:
     from regrow.texts import status_text
     from regrow.texts.output import NOT_INSTALLED, show
 
-    overview = answer()
+    overview: OverviewReport = answer()
     installed = installation is not None
     members = overview["machines"]
     if group is not None:

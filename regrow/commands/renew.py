@@ -2,12 +2,17 @@
 
 from __future__ import annotations
 
+from typing import TYPE_CHECKING
+
 import click
 
 from regrow.asking import Confirmation, ask_first
 from regrow.basics.advice import follow_up
 from regrow.commands.options import of_a_cluster
 from regrow.installation import Target
+
+if TYPE_CHECKING:
+    from functions.admin.answers.renewals import RenewAnswer
 
 
 @click.command()
@@ -36,7 +41,7 @@ def renew(
 
     installation = target.installation()
     request = renewal_request([group] if group else [], stop=stop)
-    preview = installation.read(request | {"dry_run": True})
+    preview: RenewAnswer = installation.read(request | {"dry_run": True})
     if not preview["groups"]:
         show(preview, renewal_text.result(preview), target.output)
         return
@@ -49,7 +54,7 @@ def renew(
         confirmation.ask(f"Cluster {installation.cluster}\n\n{renewal_text.plan(preview)}")
     # Only the groups that the user has seen.
     groups = [one["group"] for one in preview["groups"]]
-    answer = installation.act(renewal_request(groups, stop=stop))
+    answer: RenewAnswer = installation.act(renewal_request(groups, stop=stop))
     if "skipped" in preview:
         answer["skipped"] = preview["skipped"]
     see_more = f"To see what Regrow waits for: {follow_up('regrow', 'status')}"

@@ -5,7 +5,7 @@ from __future__ import annotations
 import sys
 import time
 from datetime import datetime, timedelta
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, cast
 
 import click
 
@@ -16,7 +16,14 @@ from regrow.errors import IN_TROUBLE, NotReadError
 from regrow.installation import Installation, Target
 
 if TYPE_CHECKING:
-    from regrow.texts.words import Answer
+    from functions.admin.answers.actions import ActionAnswer
+    from functions.admin.answers.etcd import (
+        RefusalReport,
+        RestoreAnswer,
+        RestorePreview,
+        RestoreProgress,
+        RestoreReport,
+    )
 
 _GOING_BACK = "The next steps are in 'Go back after a bad change': regrow runbook etcd"
 _READ_EVERY_S = 1.0
@@ -72,23 +79,26 @@ def restore(
     if at and _ends_with_choice(preview, target, dry_run=confirmation.dry_run):
         return
     if preview["refused"]:
-        _show_refusal(preview, target.output)
+        _show_refusal(preview["refused"], preview, target.output)
         return
+    remedy, opened = preview["remedy"], preview["restore"]
     if confirmation.dry_run:
-        text = restore_text.plan(preview) if preview["remedy"] else restore_text.readiness(preview)
+        text = restore_text.plan(remedy, preview) if remedy else restore_text.readiness(preview)
         show(preview, text, target.output)
         click.echo("This was a dry run. Nothing was changed.", err=True)
         return
-    if preview["remedy"]:
-        confirmation.about(target.account).ask(restore_text.plan(preview))
+    if remedy:
+        confirmation.about(target.account).ask(restore_text.plan(remedy, preview))
         # A snapshot that is listed meanwhile must not replace the one that was shown.
         at = at and {"at": preview["chosen"]["at"]}
-        request = installation.act({"do": "restore", "accept": preview["accept"], **at})
+        request: ActionAnswer = installation.act(
+            {"do": "restore", "accept": preview["accept"], **at}
+        )
         click.echo("Regrow has your request.", err=True)
         after, since = request["after"], request["at"]
     else:
         click.echo("A restore is under way.", err=True)
-        after, since = preview["restore"]["number"] - 1, preview["at"]
+        after, since = opened["number"] - 1 if opened else 0, preview["at"]
     try:
         closed = _follow(installation, after, datetime.fromisoformat(since))
     except KeyboardInterrupt:
@@ -106,7 +116,7 @@ def _stop(target: Target, confirmation: Confirmation) -> None:
     from regrow.texts.output import show
 
     installation = target.installation()
-    answer = installation.read({"do": "restore", "stop": True, "dry_run": True})
+    answer: RestoreAnswer = installation.read({"do": "restore", "stop": True, "dry_run": True})
     if answer["restore"] and not confirmation.dry_run:
         confirmation.about(target.account).ask(restore_text.stop_plan(answer["restore"]))
         answer = installation.act({"do": "restore", "stop": True})
@@ -120,7 +130,7 @@ def _stop(target: Target, confirmation: Confirmation) -> None:
         show({**answer, "restore": closed}, restore_text.report(closed), target.output)
 
 
-def _ends_with_choice(preview: Answer, target: Target, *, dry_run: bool) -> bool:
+def _ends_with_choice(preview: RestorePreview, target: Target, *, dry_run: bool) -> bool:
     """Verify the chosen snapshot in a dry run. Return True if there is nothing more to show."""
     from regrow.cluster.backup.snapshot_check import why_unusable
     from regrow.texts import restore_text
@@ -133,7 +143,7 @@ def _ends_with_choice(preview: Answer, target: Target, *, dry_run: bool) -> bool
         raise click.ClickException(
             f"A restore is under way, so --at is too late. To follow it: {follow}"
         )
-    runs = bool(refused) and refused["obstacle"] == "has-quorum"
+    runs = refused is not None and refused["obstacle"] == "has-quorum"
     if runs and not dry_run:
         raise click.ClickException(f"The control planes still have etcd's data. {_GOING_BACK}")
     if not dry_run or not preview["readiness"]:
@@ -143,8 +153,10 @@ def _ends_with_choice(preview: Answer, target: Target, *, dry_run: bool) -> bool
     obstacles = "; ".join(preview["readiness"]["against_snapshot"])
     if reason := obstacles or why_unusable(chosen, preview["cluster"], target.account):
         lines = [f"Regrow could not restore {chosen['key']}: {reason}."]
-        raise click.ClickException("\n".join([*lines, *remedies(preview["readiness"])]))
-    for unread in preview["readiness"].get("unread", ()):
+        raise click.ClickException(
+            "\n".join([*lines, *remedies(preview["readiness"]["obstacles"])])
+        )
+    for unread in preview["readiness"]["unread"]:
         click.echo(f"Warning: not checked: {unread}", err=True)
     if runs:
         show(preview, f"{restore_text.verified(preview)}\n{_GOING_BACK}", target.output)
@@ -153,35 +165,34 @@ def _ends_with_choice(preview: Answer, target: Target, *, dry_run: bool) -> bool
     return runs
 
 
-def _preview(installation: Installation, at: dict[str, str]) -> dict[str, Any]:
+def _preview(installation: Installation, at: dict[str, str]) -> RestorePreview:
     click.echo(f"Asking the control planes of {installation.cluster} …", err=True)
-    return installation.read({"do": "restore", "dry_run": True, **at})
+    return cast("RestorePreview", installation.read({"do": "restore", "dry_run": True, **at}))
 
 
-def _show_refusal(preview: Answer, output: str) -> None:
+def _show_refusal(refused: RefusalReport, preview: RestorePreview, output: str) -> None:
     """Return only if etcd has a quorum, which is no failure."""
     from regrow.texts import restore_text
     from regrow.texts.output import show
 
-    refused = preview["refused"]
     if refused["obstacle"] == "has-quorum":
         show(preview, restore_text.nothing_to_restore(preview), output)
         return
-    has_evidence = preview["evidence"] and refused["obstacle"] != "not-created-by-regrow"
-    if has_evidence or output == "json":
-        show(preview, restore_text.evidence(preview) if has_evidence else "", output)
+    found = preview["evidence"] if refused["obstacle"] != "not-created-by-regrow" else None
+    if found or output == "json":
+        show(preview, restore_text.evidence(found, preview) if found else "", output)
     kind = NotReadError if refused["obstacle"] == "unknown" else click.ClickException
     raise kind("\n".join([restore_text.refusal(refused), *restore_text.risks(preview)]))
 
 
-def _follow(installation: Installation, after: int, since: datetime) -> Answer:
+def _follow(installation: Installation, after: int, since: datetime) -> RestoreReport:
     """Show the steps of the first restore with a number above `after`, and return its end."""
     from regrow.operations.following import read_patiently
     from regrow.texts import restore_text
 
     shown: set[str] = set()
     while True:
-        answer = read_patiently(installation, {"do": "restore-progress"})
+        answer: RestoreProgress = read_patiently(installation, {"do": "restore-progress"})
         latest = answer["restore"]
         if latest and latest["number"] > after:
             steps = latest["steps"] if latest["open"] else latest["steps"][:-1]
@@ -193,7 +204,7 @@ def _follow(installation: Installation, after: int, since: datetime) -> Answer:
                     click.echo(line, err=True)
             shown.update(lines)
             if not latest["open"]:
-                return dict(latest)
+                return latest
         elif datetime.fromisoformat(answer["at"]) - since > _UNANSWERED_AFTER:
             raise click.ClickException(
                 "Regrow has not begun the restore, and your request has expired. The quorum may be "

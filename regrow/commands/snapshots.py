@@ -2,10 +2,15 @@
 
 from __future__ import annotations
 
+from typing import TYPE_CHECKING
+
 import click
 
 from regrow.commands.options import of_a_cluster, with_snapshot_time
 from regrow.installation import Target
+
+if TYPE_CHECKING:
+    from functions.admin.answers.etcd import SnapshotList
 
 
 @click.command()
@@ -16,5 +21,5 @@ def snapshots(target: Target, at: dict[str, str]) -> None:
     from regrow.texts import restore_text
     from regrow.texts.output import show
 
-    answer = target.installation().read({"do": "snapshots", **at})
+    answer: SnapshotList = target.installation().read({"do": "snapshots", **at})
     show(answer, restore_text.snapshots(answer), target.output)

@@ -10,7 +10,7 @@ import time
 from collections.abc import Sequence
 from dataclasses import asdict
 from functools import partial
-from typing import Any
+from typing import TYPE_CHECKING
 
 import click
 
@@ -24,6 +24,9 @@ from regrow.errors import (
 )
 from regrow.installation import Installation, Target
 from regrow.operations.explaining import begin_explaining
+
+if TYPE_CHECKING:
+    from functions.admin.answers.overview import OfInstallation, OverviewReport
 
 _READ_EVERY_S = 10
 """The pause between two reads of `status --wait` and `status --watch`."""
@@ -72,6 +75,7 @@ def status(
     while True:
         try:
             answer, region, installation = begin_explaining(target)
+            from functions.admin.cluster_health import health_of
             from regrow.deploy.alert_receivers import receiver_warning
             from regrow.deploy.secret_readers import exposures_of
             from regrow.texts import status_text
@@ -81,8 +85,8 @@ def status(
             if installation and not wait:
                 receivers = receiver_warning(installation)
                 found = exposures_of(installation, answer) if found is None else found
-            overview = answer()
-            overview |= _incomplete(target, overview, installation)
+            overview: OverviewReport = answer()
+            overview = {**overview, **_incomplete(target, overview, installation)}
         except UserMustActError:
             raise
         except NotReadError as error:
@@ -96,7 +100,7 @@ def status(
             is_last_read = False
             click.clear()
         else:
-            is_last_read = not wait or status_text.is_settled(overview)
+            is_last_read = not wait or health_of(overview).is_settled
         if watch or is_last_read:
             if installation and wait:
                 receivers = receiver_warning(installation)
@@ -115,7 +119,7 @@ def status(
             summary = status_text.summary(overview)
             click.echo(printable(summary), err=True)
         if is_last_read:
-            sys.exit(status_text.exit_code(overview))
+            sys.exit(int(health_of(overview).state))
         time.sleep(_READ_EVERY_S)
 
 
@@ -141,8 +145,8 @@ def _listed(values: Sequence[str]) -> list[str]:
 
 
 def _incomplete(
-    target: Target, overview: dict[str, Any], installation: Installation | None
-) -> dict[str, str]:
+    target: Target, overview: OverviewReport, installation: Installation | None
+) -> OfInstallation:
     """Return the field `incomplete` if an installation or a removal has not come to its end.
 
     A removal deletes the tags of the groups last.

@@ -14,6 +14,7 @@ from typing import Any
 from botocore.exceptions import BotoCoreError, ClientError
 from botocore.parsers import ResponseParserError
 
+from functions.admin.answers.overview import OverviewReport
 from functions.clients.ec2 import Ec2Client
 from functions.domain.objects.printable import excerpt, printable
 from functions.domain.objects.printable import names as listed
@@ -38,7 +39,7 @@ class Exposure:
 
 
 def exposures_of(
-    installation: Installation, overview: Callable[[], Mapping[str, Any]]
+    installation: Installation, overview: Callable[[], OverviewReport]
 ) -> list[Exposure]:
     """Return what `status` shows. `overview` waits for the answer of the functions."""
     variables = installation.variables
@@ -48,7 +49,7 @@ def exposures_of(
     def chosen() -> list[str]:
         machines = overview()["machines"]
         of_groups = {one["group"]: one["machine"] for one in machines if one["group"]}
-        planes = [one["machine"] for one in machines if one.get("role") == Role.CONTROL_PLANE.value]
+        planes = [one["machine"] for one in machines if one["role"] == Role.CONTROL_PLANE.value]
         return sorted({*of_groups.values(), *planes})
 
     key, is_installed = variables.get(KEY_VARIABLE, ""), API_SERVER.name in variables

@@ -15,9 +15,11 @@ from dataclasses import dataclass, replace
 from datetime import datetime
 from typing import Any
 
+from functions.admin.answers.machine import ExplainedMachine, MachineSummary
+from functions.admin.answers.overview import OverviewReport
 from functions.admin.explain import explain_cluster, explain_machine
 from functions.admin.machine_names import find_machine
-from functions.admin.report import decision_report, explained_report, overview_report
+from functions.admin.report import explained_report, overview_report, planned_steps
 from functions.clients.autoscaling import AutoScalingClient
 from functions.clients.ec2 import Ec2Client
 from functions.clients.kubernetes import KubernetesClient
@@ -83,7 +85,7 @@ class Cluster:
 
 def inspect(
     name: str, kubernetes: KubernetesClient, account: Account, *, now: datetime
-) -> dict[str, Any]:
+) -> OverviewReport:
     """Return the same answer as the installed function gives to `explain`.
 
     `name` is the cluster's name. Machines that need something are read in full, so their entries
@@ -98,23 +100,17 @@ def inspect(
     alerts = _without_actions(overview.alerts)
     overview = replace(overview, cluster=snapshot, decisions=decisions, alerts=alerts)
     report = overview_report(overview, ports.ec2, cluster=name, at=now)
-    details: dict[str, dict[str, Any]] = {}
-    for decision in overview.decisions:
+    for summary, decision in zip(report["machines"], overview.decisions, strict=True):
         if decision.plan.has_side_effects:
-            machine = decision.facts.instance_id
-            in_full = decide(ReconcileRequest(machine, "you asked"), ports, settings, now=now)
-            details[machine] = decision_report(_as_if_it_healed(in_full))
-    machines = []
-    for summary in report["machines"]:
-        explained = details.get(summary["machine"])
-        machines.append(_with_details(summary, explained))
-    others = [{"node": node.name, "ready": node.ready} for node in cluster.other_nodes]
-    return report | {"machines": machines, "other_nodes": others}
+            request = ReconcileRequest(decision.facts.instance_id, "you asked")
+            _add_details(summary, _as_if_it_healed(decide(request, ports, settings, now=now)))
+    report["other_nodes"] = [{"node": one.name, "ready": one.ready} for one in cluster.other_nodes]
+    return report
 
 
 def inspect_machine(
     machine: str, name: str, kubernetes: KubernetesClient, account: Account, *, now: datetime
-) -> dict[str, Any]:
+) -> ExplainedMachine:
     """Return the same answer as the installed function gives to `explain` with this machine.
 
     `name` is the cluster's name. `machine` is an instance id, a Node's name or an address. Raises
@@ -347,22 +343,13 @@ def _vpc_in_use(name: str, found: Iterable[Instance], of_ready: Iterable[Instanc
     return set(vpcs)
 
 
-def _with_details(summary: dict[str, Any], details: dict[str, Any] | None) -> dict[str, Any]:
-    """Return a machine's summary with the plan, reason and refusal of its full explanation.
-
-    `details` is None for a machine that was not read in full.
-    """
-    if details is None:
-        return summary
-    step_names = [step["step"] for step in details["plan"]]
-    planned = [name for name in step_names if name != "Requeue"]
-    return summary | {
-        "planned": planned,
-        "reason": details["reason"],
-        "refused": details["refused"],
-        "step_reasons": {step["step"]: step["reason"] for step in details["plan"]},
-        "steps": details["plan"],
-    }
+def _add_details(summary: MachineSummary, in_full: Decision) -> None:
+    """Give a machine's summary the plan, reason and refusal of its full reading."""
+    steps = summary["steps"] = planned_steps(in_full)
+    summary["planned"] = [step["step"] for step in steps if step["step"] != "Requeue"]
+    summary["reason"] = in_full.verdict.reason
+    summary["refused"] = in_full.refusal.reason if in_full.refusal else None
+    summary["step_reasons"] = {step["step"]: step["reason"] for step in steps}
 
 
 def _ports(

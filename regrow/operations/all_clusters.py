@@ -9,6 +9,7 @@ from typing import TypeVar
 
 import click
 
+from functions.admin.answers.overview import OverviewReport
 from regrow.deploy.secret_readers import exposures_of
 from regrow.errors import aws_errors
 from regrow.installation import Account, Installation, installed_clusters
@@ -52,7 +53,9 @@ def _read_account(account: Account) -> list[tuple[object, ClusterLine]]:
         line = replace(unread, cluster=installation.cluster, regrow=installation.version or None)
         key = installation.topic_arn or (account, installation.cluster)
         try:
-            overview = installation.read({"do": "explain"}) | installation.incompleteness
+            overview: OverviewReport = (
+                installation.read({"do": "explain"}) | installation.incompleteness
+            )
             exposures = exposures_of(installation, lambda: overview)
             overview["readable_secrets"] = [one.text for one in exposures if one.is_leak]
             return key, line_of(overview, line)

@@ -8,7 +8,7 @@ from __future__ import annotations
 from collections.abc import Callable
 from datetime import UTC, datetime
 from functools import partial
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 import click
 
@@ -24,10 +24,14 @@ from regrow.installation import (
     installed_clusters,
 )
 
+if TYPE_CHECKING:
+    from functions.admin.answers.machine import ExplainedMachine
+    from functions.admin.answers.overview import OverviewReport
+
 
 def begin_explaining(
     target: Target, machine: str | None = None
-) -> tuple[Callable[[], dict[str, Any]], str, Installation | None]:
+) -> tuple[Callable[[], Any], str, Installation | None]:
     """Return what waits for the answer to `explain`, the region, and the installation if any.
 
     Without a machine, the answer is the overview. It has the same form with and without an
@@ -57,7 +61,7 @@ def _installation_or_none(target: Target) -> Installation | None:
     return None
 
 
-def _inspect(target: Target, machine: str | None = None) -> dict[str, Any]:
+def _inspect(target: Target, machine: str | None = None) -> OverviewReport | ExplainedMachine:
     """Explain the cluster or one machine with the user's own rights, without an installation.
 
     The functions' code wraps errors of AWS in its own errors. They are unwrapped here, so that

@@ -7,17 +7,20 @@ the command's answer.
 from __future__ import annotations
 
 import time
+from collections.abc import Mapping
 from datetime import datetime
 from typing import Any
 
 import click
 
+from functions.admin.answers.history import Report
+from functions.admin.answers.machine import ExplainedMachine
 from functions.admin.incidents import incidents
 from regrow.basics.advice import follow_up
 from regrow.errors import NotReadError, UserMustActError
 from regrow.installation import Installation
 from regrow.texts.timeline import one_line, timeline
-from regrow.texts.words import STEP_WORDS, Answer, is_over
+from regrow.texts.words import STEP_WORDS, is_over
 
 _READ_EVERY_S = 2.0
 _QUIET_S = 20.0
@@ -31,14 +34,14 @@ def last_entry(installation: Installation, machine: str) -> str:
 
     Pass it to `follow` as `after`, so that only later entries are shown.
     """
-    report = installation.read({"do": "report", "machine": machine})
+    report: Report = installation.read({"do": "report", "machine": machine})
     history = report["history"]
     if not history:
         return ""
-    return str(history[-1]["at"])
+    return history[-1]["at"]
 
 
-def follow(installation: Installation, machine: str, *, after: str = "") -> dict[str, Any]:
+def follow(installation: Installation, machine: str, *, after: str = "") -> Report:
     """Show each new step, and return the machine's report when its case is closed.
 
     It also returns if nothing is left to do without a case. Entries up to the ISO time `after` are
@@ -54,7 +57,7 @@ def follow(installation: Installation, machine: str, *, after: str = "") -> dict
         raise
 
 
-def read_patiently(installation: Installation, request: dict[str, Any]) -> dict[str, Any]:
+def read_patiently(installation: Installation, request: Mapping[str, object]) -> Any:
     """Repeat a read until it succeeds, unless the user must act first."""
     while True:
         try:
@@ -66,10 +69,10 @@ def read_patiently(installation: Installation, request: dict[str, Any]) -> dict[
             time.sleep(_READ_EVERY_S)
 
 
-def _follow(installation: Installation, machine: str, after: str) -> dict[str, Any]:
+def _follow(installation: Installation, machine: str, after: str) -> Report:
     quiet_since = time.monotonic()
     while True:
-        report = read_patiently(installation, {"do": "report", "machine": machine})
+        report: Report = read_patiently(installation, {"do": "report", "machine": machine})
         new_entries = [entry for entry in report["history"] if entry["at"] > after]
         is_quiet = time.monotonic() - quiet_since > _QUIET_S and not new_entries
         if is_quiet and _is_finished(installation, machine, report):
@@ -85,24 +88,26 @@ def _follow(installation: Installation, machine: str, after: str) -> dict[str, A
         time.sleep(_READ_EVERY_S)
 
 
-def _has_closed_case(report: Answer, after: str) -> bool:
+def _has_closed_case(report: Report, after: str) -> bool:
     """Return whether the last incident has ended with its case, after the ISO time `after`."""
     last = list(incidents(report["history"]))[-1:]
-    return not report.get("open_cases") and any(
+    return not report["open_cases"] and any(
         "CloseCase" in incident.steps and incident.entries[-1]["at"] > after for incident in last
     )
 
 
-def _is_finished(installation: Installation, machine: str, report: Answer) -> bool:
+def _is_finished(installation: Installation, machine: str, report: Report) -> bool:
     """Return whether nothing is left to do, although no case was closed.
 
     A machine has no case if it is healthy again, or if the operator has cleaned up after it. A
     machine that Regrow cannot repair has no case either. If the result is true, this function also
     prints why.
     """
-    if report.get("open_cases"):
+    if report["open_cases"]:
         return False
-    explained = read_patiently(installation, {"do": "explain", "machine": machine})
+    explained: ExplainedMachine = read_patiently(
+        installation, {"do": "explain", "machine": machine}
+    )
     if explained["refused"]:
         return False
     for step in explained["plan"]:

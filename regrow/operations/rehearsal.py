@@ -8,12 +8,12 @@ from datetime import datetime, timedelta
 
 import click
 
+from functions.admin.answers.etcd import RehearsalReport, RestorePreview, RestoreProgress
 from regrow.errors import IN_TROUBLE
 from regrow.installation import Installation
 from regrow.operations.following import read_patiently
 from regrow.texts import readiness_text
 from regrow.texts.output import show
-from regrow.texts.words import Answer
 
 _READ_EVERY_S = 2.0
 _UNANSWERED_AFTER = timedelta(minutes=3)
@@ -29,23 +29,26 @@ def rehearse(installation: Installation, output: str, *, dry_run: bool) -> None:
     asked_at = datetime.fromisoformat(installation.act(request)["at"])
     click.echo("Regrow has your request.", err=True)
     rehearsal, waits_for = _follow(installation, asked_at)
-    ready = installation.read({"do": "restore", "dry_run": True})["readiness"] or {}
+    preview: RestorePreview = installation.read({"do": "restore", "dry_run": True})
+    ready = preview["readiness"]
     lines = [readiness_text.result(rehearsal) if rehearsal else f"No rehearsal: {waits_for}."]
-    found = [one for one in ready.get("obstacles", ()) if one["alerts"]]
+    found = readiness_text.alerting(ready)
     lines += [f"A restore would fail: {one['reason']}." for one in found]
-    lines += readiness_text.remedies({"obstacles": found})
-    lines += [f"Not checked: {reason}" for reason in ready.get("unread", ())]
-    answer = {"rehearsal": rehearsal, "waits_for": waits_for, "readiness": ready or None}
+    lines += readiness_text.remedies(found)
+    lines += [f"Not checked: {reason}" for reason in (ready["unread"] if ready else ())]
+    answer = {"rehearsal": rehearsal, "waits_for": waits_for, "readiness": ready}
     show(answer, "\n".join(lines), output)
     if found or not rehearsal or rehearsal["result"] != "passed":
         sys.exit(IN_TROUBLE)
 
 
-def _follow(installation: Installation, asked_at: datetime) -> tuple[Answer | None, str | None]:
+def _follow(
+    installation: Installation, asked_at: datetime
+) -> tuple[RehearsalReport | None, str | None]:
     """Return the rehearsal that answers the request, or why none has begun."""
     shown, idle_since = None, asked_at
     while True:
-        answer = read_patiently(installation, {"do": "restore-progress"})
+        answer: RestoreProgress = read_patiently(installation, {"do": "restore-progress"})
         now, found = datetime.fromisoformat(answer["at"]), answer["rehearsals"]
         last, checked_at = found["last"], found["checked_at"]
         if last and _answers(last, asked_at):
@@ -64,7 +67,7 @@ def _follow(installation: Installation, asked_at: datetime) -> tuple[Answer | No
         time.sleep(_READ_EVERY_S)
 
 
-def _answers(ended: Answer, asked_at: datetime) -> bool:
+def _answers(ended: RehearsalReport, asked_at: datetime) -> bool:
     """An earlier rehearsal that fails meanwhile counts too. The next takes an older snapshot."""
-    moment = ended["at" if ended["result"] == "failed" else "began_at"]
+    moment = ended["at"] if ended["result"] == "failed" else ended["began_at"]
     return datetime.fromisoformat(moment) >= asked_at

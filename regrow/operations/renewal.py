@@ -9,11 +9,12 @@ from typing import Any
 
 import click
 
+from functions.admin.answers.history import Report
+from functions.admin.answers.renewals import RenewalReport, RenewAnswer
 from regrow.basics.advice import follow_up
 from regrow.installation import Installation
 from regrow.operations.following import read_patiently
 from regrow.texts import renewal_text
-from regrow.texts.words import Answer
 
 _READ_EVERY_S = 3.0
 
@@ -27,7 +28,7 @@ def renewal_request(groups: Sequence[str] = (), *, stop: bool = False) -> dict[s
     return {"do": "renew", "stop": stop, **({"groups": list(groups)} if groups else {})}
 
 
-def follow_renewals(installation: Installation, started: Answer) -> list[Answer]:
+def follow_renewals(installation: Installation, started: RenewAnswer) -> list[RenewalReport]:
     """Show each change of the renewals in the answer `started`, and return their ends.
 
     There is no timeout. Raises ClickException as soon as one fails or is stopped. If one keeps
@@ -46,30 +47,26 @@ def follow_renewals(installation: Installation, started: Answer) -> list[Answer]
                     f"The request to renew {group} was stopped, or has expired, before Regrow "
                     f"began. {again}"
                 )
-            if (
-                not renewal["open"]
-                and renewal["stage"] != "finished"
-                and not renewal.get("refused")
-            ):
+            if not renewal["open"] and renewal["stage"] != "finished" and not renewal["refused"]:
                 raise click.ClickException(f"{renewal_text.progress(renewal)}\n{again}")
         if not any(one["open"] or one["cleaning_up"] for one in renewals):
             break
-    if refused := [one for one in renewals if one.get("refused")]:
+    if refused := [one for one in renewals if one["refused"]]:
         raise RenewalRefusedError("\n\n".join(map(renewal_text.refusal, refused)))
     return renewals
 
 
-def follow_stop(installation: Installation, stopped: Answer) -> list[Answer]:
+def follow_stop(installation: Installation, stopped: RenewAnswer) -> list[RenewalReport]:
     """Wait until the running drains have ended, and Regrow has removed its taints."""
     readings = _readings(installation, [one["group"] for one in stopped["groups"]])
     return next(found for found in readings if not any(one["cleaning_up"] for one in found))
 
 
-def _readings(installation: Installation, groups: Sequence[str]) -> Iterator[list[Answer]]:
+def _readings(installation: Installation, groups: Sequence[str]) -> Iterator[list[RenewalReport]]:
     """Yield the renewals of these groups again and again, and show those that have changed."""
     shown: dict[str, str] = {}
     while True:
-        report = read_patiently(installation, {"do": "report"})
+        report: Report = read_patiently(installation, {"do": "report"})
         if report["renewals"] is None:
             click.echo("Regrow could not read its renewals. Trying again.", err=True)
         else:

@@ -9,7 +9,7 @@ from regrow.asking import Confirmation
 from regrow.installation import Target
 
 if TYPE_CHECKING:
-    from regrow.texts.words import Answer
+    from functions.admin.answers.actions import ActionAnswer
 
 
 def send(
@@ -17,7 +17,7 @@ def send(
     request: dict[str, Any],
     plan: str,
     confirmation: Confirmation,
-    text_of: Callable[[Answer, str], str],
+    text_of: Callable[[ActionAnswer, str], str],
 ) -> None:
     """Send the request and show the answer. Ask first only if the user is at a terminal.
 

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from pathlib import Path
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 import click
 
@@ -12,6 +12,9 @@ from regrow.asking import Confirmation
 from regrow.basics.advice import follow_up
 from regrow.installation import Target
 from regrow.texts import acting_text
+
+if TYPE_CHECKING:
+    from functions.admin.answers.actions import ActionAnswer
 
 
 def terminate(
@@ -36,7 +39,7 @@ def terminate(
     from regrow.texts.output import show
 
     installation = target.installation()
-    preview = installation.read(request | {"dry_run": True})
+    preview: ActionAnswer = installation.read(request | {"dry_run": True})
     machine = preview["machine"]
     if confirmation.dry_run:
         show(preview, acting_text.terminated(preview), target.output)
@@ -52,7 +55,7 @@ def terminate(
     after = ""
     if follows_case:
         after = last_entry(installation, machine)
-    answer = installation.act(request | {"machine": machine})
+    answer: ActionAnswer = installation.act(request | {"machine": machine})
     show(answer, acting_text.terminated(answer), target.output)
     if follows_case:
         report = follow(installation, machine, after=after)

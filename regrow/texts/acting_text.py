@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING
 from regrow.basics.advice import follow_up
 
 if TYPE_CHECKING:
-    from regrow.texts.words import Answer
+    from functions.admin.answers.actions import ActionAnswer
 
 _TERMINATIONS = {
     ("would", "drill"): "Regrow would terminate {} without a shutdown.",
@@ -18,22 +18,24 @@ _TERMINATIONS = {
 }
 
 
-def terminated(answer: Answer) -> str:
+def terminated(answer: ActionAnswer) -> str:
     tense = "would" if "would" in answer else "did"
     machine = f"{answer['machine']} of {answer['group']}"
     if warning := answer.get("warning"):
         terminates = "would terminate" if tense == "would" else "now terminates"
         text = f"Auto Scaling {terminates} {machine} without a drain, because {warning}."
         return with_risk(text, answer)
-    return with_risk(_TERMINATIONS[tense, answer[tense]].format(machine), answer)
+    return with_risk(
+        _TERMINATIONS[tense, answer.get("would") or answer["did"]].format(machine), answer
+    )
 
 
-def with_risk(text: str, answer: Answer) -> str:
-    """Add a line for each objection of the gate. Older functions report them as one text."""
-    return "\n".join([text, *answer.get("risks", [answer["risk"]])]) if "risk" in answer else text
+def with_risk(text: str, answer: ActionAnswer) -> str:
+    """Add a line for each objection of the gate."""
+    return "\n".join([text, *answer.get("risks", ())])
 
 
-def paused(answer: Answer, cluster: str) -> str:
+def paused(answer: ActionAnswer, cluster: str) -> str:
     subject = answer["of"]
     resume = follow_up("regrow", "resume", *([] if subject == cluster else [subject]))
     return (
@@ -42,7 +44,7 @@ def paused(answer: Answer, cluster: str) -> str:
     )
 
 
-def resumed(answer: Answer, cluster: str) -> str:
+def resumed(answer: ActionAnswer, cluster: str) -> str:
     """The answer does not say whether there was a pause, so the sentence does not either."""
     text = f"`regrow pause` no longer holds {_named(answer['of'], cluster)}."
     if others := answer.get("still_paused"):
@@ -50,7 +52,7 @@ def resumed(answer: Answer, cluster: str) -> str:
     return text
 
 
-def admitted(answer: Answer) -> str:
+def admitted(answer: ActionAnswer) -> str:
     follow = follow_up("regrow", "history", answer["machine"], "--wait")
     return (
         f"{answer['machine']} may join once, until {_time(answer['until'])}.\n"

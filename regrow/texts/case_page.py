@@ -8,12 +8,12 @@ from pathlib import Path
 
 import click
 
+from functions.admin.answers.history import Report
 from functions.admin.incidents import Incident, incidents, step_names, time_of
 from functions.domain.objects.printable import printable
 from regrow.texts.evidence_text import sections, summary
 from regrow.texts.page import Event, Page, Phase, render
 from regrow.texts.timeline import outcome, timeline
-from regrow.texts.words import Answer
 
 _BEFORE_FIRST_STEP = timedelta(minutes=1)
 """Evidence has the time at which its step began, and a history the time at which it ended."""
@@ -46,7 +46,7 @@ _PHASES_OF_LEAVING = _PHASES | {
 }
 
 
-def write_page(report: Answer, file: Path | None) -> None:
+def write_page(report: Report, file: Path | None) -> None:
     """Write the page, if the user asked for one.
 
     `file` is the value of --html, or None. An existing file is overwritten. The confirmation goes
@@ -58,7 +58,7 @@ def write_page(report: Answer, file: Path | None) -> None:
         click.echo(f"written: {printable(str(file))}", err=True)
 
 
-def case_page(report: Answer) -> Page:
+def case_page(report: Report) -> Page:
     """Make the page from the function's answer to `report` about one machine.
 
     It covers only the latest incident, because the join and earlier incidents may be weeks old.

@@ -2,16 +2,18 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping
 from datetime import datetime, timedelta
+from typing import Any
 
 from rich.console import Group, RenderableType
 
+from functions.admin.answers.overview import ExpiryReport, OverviewReport, UpkeepReport
 from functions.domain.etcd.upkeep import YEAR
 from functions.domain.objects.printable import names
 from regrow.basics.advice import follow_up
 from regrow.texts.output import table
-from regrow.texts.words import Answer, time_text
+from regrow.texts.words import time_text
 
 _WHAT = {
     "certificates": "kubeadm's certificates",
@@ -20,14 +22,15 @@ _WHAT = {
 }
 
 
-def in_status(overview: Answer) -> Iterator[str]:
+def in_status(overview: OverviewReport) -> Iterator[str]:
     """Name the next expiry, and that of the authorities in their last year."""
-    upkeep = overview.get("upkeep")
+    upkeep = overview["upkeep"]
     if not upkeep or not (expires := upkeep["expires"]):
         return
     first = expires[0]
     yield ""
-    yield f"{'Expired' if has_expired(overview) else 'Expires next'}: {_line(first, overview)}"
+    heading = "Expired" if has_expired(upkeep, overview) else "Expires next"
+    yield f"{heading}: {_line(first, overview)}"
     authority = next((one for one in expires if one["what"] == "authorities"), first)
     if authority is not first and _left(authority, overview) <= YEAR:
         yield f"Expires within a year: {_line(authority, overview)}"
@@ -35,8 +38,7 @@ def in_status(overview: Answer) -> Iterator[str]:
         yield f"The upkeep of the control planes waits: {upkeep['waits_for']}"
 
 
-def listing(overview: Answer) -> RenderableType:
-    upkeep = overview["upkeep"]
+def listing(upkeep: UpkeepReport, overview: OverviewReport) -> RenderableType:
     rows = table("MACHINE", "WHAT", "EXPIRES", "RENEWED BY")
     for one in upkeep["expires"]:
         rows.add_row(one["machine"], _WHAT[one["what"]], one["at"][:10], _who(one, overview))
@@ -44,37 +46,37 @@ def listing(overview: Answer) -> RenderableType:
     planes = {one["machine"] for one in overview["machines"] if one["role"] == "control-plane"}
     if unread := sorted(planes - {one["machine"] for one in upkeep["expires"]}):
         lines.append(f"These control planes were new then, or did not answer: {names(unread)}")
-    if working := upkeep.get("working"):
+    if working := upkeep["working"]:
         lines.append(f"{working}.")
     if cause := upkeep["problem"] or upkeep["waits_for"]:
         lines.append(f"Regrow waits: {cause}")
     return Group(rows, "", *lines)
 
 
-def has_expired(overview: Answer) -> bool:
-    return any(_left(one, overview) <= timedelta(0) for one in overview["upkeep"]["expires"])
+def has_expired(upkeep: UpkeepReport, overview: OverviewReport) -> bool:
+    return any(_left(one, overview) <= timedelta(0) for one in upkeep["expires"])
 
 
-def _left(expiry: Answer, overview: Answer) -> timedelta:
+def _left(expiry: ExpiryReport, overview: OverviewReport) -> timedelta:
     return datetime.fromisoformat(expiry["at"]) - datetime.fromisoformat(overview["at"])
 
 
-def _line(expiry: Answer, overview: Answer) -> str:
+def _line(expiry: ExpiryReport, overview: OverviewReport) -> str:
     what = _WHAT[expiry["what"]]
     return f"{what} on {expiry['at'][:10]}, to be renewed by {_who(expiry, overview)}"
 
 
-def _who(expiry: Answer, overview: Answer) -> str:
+def _who(expiry: ExpiryReport, overview: OverviewReport) -> str:
     if _left(expiry, overview) <= timedelta(0) and expiry["what"] != "authorities":
         return f"you: {follow_up('regrow', 'certificates', '--recover')}"
-    if expiry["renewed_by"] == "regrow":
-        return f"Regrow from {expiry['renew_at'][:10]}"
+    if renew_at := expiry["renew_at"]:
+        return f"Regrow from {renew_at[:10]}"
     return (
         "the kubelet" if expiry["renewed_by"] == "kubelet" else "you: regrow runbook certificates"
     )
 
 
-def plan(answer: Answer, *, replaces: bool) -> str:
+def plan(answer: Mapping[str, Any], *, replaces: bool) -> str:
     steps = ["Wait for the API servers. In a created cluster, renew Regrow's identities if due."]
     heading = f"Cluster {answer['cluster']}: no control plane that answers has expired."
     if answer["renewed"]:
@@ -89,7 +91,7 @@ def plan(answer: Answer, *, replaces: bool) -> str:
     return "\n".join([heading, *(f"{n}. {step}" for n, step in enumerate(steps, 1)), *notes])
 
 
-def result(answer: Answer) -> str:
+def result(answer: Mapping[str, Any]) -> str:
     lines = [f"The API of {answer['cluster']} is ready."]
     if answer["renewed"]:
         lines.append("Copies of admin.conf have expired too; see: regrow runbook certificates")

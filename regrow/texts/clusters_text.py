@@ -4,19 +4,17 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 from dataclasses import dataclass, replace
-from typing import Literal
 
 from rich.console import Group, RenderableType
 from rich.text import Text
 
-from regrow.errors import IN_TROUBLE, NOT_READ
+from functions.admin.answers.overview import OverviewReport
+from functions.admin.cluster_health import State, health_of, is_paused
 from regrow.texts import status_text
 from regrow.texts.output import table
 from regrow.texts.versions_text import support_ends
-from regrow.texts.words import Answer
 
-Health = Literal["healthy", "in trouble", "not read"]
-_HEALTH: dict[int, Health] = {0: "healthy", IN_TROUBLE: "in trouble", NOT_READ: "not read"}
+_HEALTH = {State.HEALTHY: "healthy", State.IN_TROUBLE: "in trouble", State.NOT_READ: "not read"}
 _COLOURS = {"healthy": "green", "in trouble": "red", "not read": "yellow"}
 
 
@@ -27,7 +25,7 @@ class ClusterLine:
     cluster: str | None
     region: str | None
     profile: str | None
-    health: Health = "not read"
+    health: str = "not read"
     summary: str = ""
     machines_in_trouble: int | None = None
     alerts: tuple[str, ...] | None = None
@@ -41,31 +39,31 @@ class ClusterLine:
     paused: bool | None = None
 
 
-def line_of(overview: Answer, known: ClusterLine) -> ClusterLine:
-    rehearsals = (overview.get("readiness") or {}).get("rehearsals") or {}
-    verdict = rehearsals.get("verdict") or {}
-    expires = (overview.get("upkeep") or {}).get("expires")
-    images, version = overview.get("images"), overview.get("kubernetes")
+def line_of(overview: OverviewReport, known: ClusterLine) -> ClusterLine:
+    health, ready, upkeep = health_of(overview), overview["readiness"], overview["upkeep"]
+    verdict = ready["rehearsals"]["verdict"] if ready else None
+    expires = upkeep["expires"] if upkeep else None
+    images, version = overview["images"], overview["kubernetes"]
     end = support_ends(version)
     return replace(
         known,
-        health=_HEALTH[status_text.exit_code(overview)],
+        health=_HEALTH[health.state],
         summary=status_text.summary(overview),
-        machines_in_trouble=None if overview["held"] else status_text.count_in_trouble(overview),
-        alerts=tuple(one["alert"] for one in overview["alerts"]) if "alerts" in overview else None,
+        machines_in_trouble=None if overview["held"] else health.count_in_trouble,
+        alerts=tuple(one["alert"] for one in overview["alerts"]),
         kubernetes=version,
         support_ends=end.isoformat() if end else None,
         oldest_image_days=images[0]["age_days"] if images else None,
-        restore_proven_at=verdict["at"] if verdict.get("result") == "passed" else None,
-        last_rehearsal_failed=verdict.get("result") == "failed",
+        restore_proven_at=verdict["at"] if verdict and verdict["result"] == "passed" else None,
+        last_rehearsal_failed=verdict is not None and verdict["result"] == "failed",
         next_expiry=expires[0]["at"] if expires else None,
-        paused=None if overview["pauses"] is None else status_text.is_paused(overview),
+        paused=None if overview["pauses"] is None else is_paused(overview),
     )
 
 
 def exit_code(lines: Sequence[ClusterLine]) -> int:
     found = {line.health for line in lines}
-    return next((code for code in (IN_TROUBLE, NOT_READ) if _HEALTH[code] in found), 0)
+    return next((code for code in (State.IN_TROUBLE, State.NOT_READ) if _HEALTH[code] in found), 0)
 
 
 def clusters(lines: Sequence[ClusterLine]) -> RenderableType:

@@ -1,7 +1,4 @@
-"""What `regrow status` says about the control planes of a cluster that Regrow did not create.
-
-`planes` is the field `control_planes` of an overview; `functions.admin.control_planes` makes it.
-"""
+"""What `regrow status` says about the control planes of a cluster that Regrow did not create."""
 
 from __future__ import annotations
 
@@ -10,9 +7,9 @@ from collections.abc import Iterator
 from rich.console import RenderableType
 from rich.text import Text
 
+from functions.admin.answers.overview import OwnControlPlanes
 from regrow.basics.advice import follow_up
 from regrow.texts.output import table
-from regrow.texts.words import Answer
 
 _NOT_READY = Text("not Ready", style="red")
 _ETCD_PODS: dict[str, RenderableType] = {
@@ -22,7 +19,7 @@ _ETCD_PODS: dict[str, RenderableType] = {
 }
 
 
-def in_status(planes: Answer, *, installed: bool) -> Iterator[RenderableType]:
+def in_status(planes: OwnControlPlanes, *, installed: bool) -> Iterator[RenderableType]:
     rows = table("CONTROL PLANE", "ZONE", "NODE", "STATE", "ETCD POD")
     for plane in planes["machines"]:
         state = "Ready" if plane["ready"] else _NOT_READY if plane["node"] else "not joined"
@@ -37,18 +34,7 @@ def in_status(planes: Answer, *, installed: bool) -> Iterator[RenderableType]:
         yield next_stage
 
 
-def in_trouble(planes: Answer | None) -> dict[str, str]:
-    """Return what is wrong with each Node. In later stages, Regrow's verdicts say more."""
-    if planes is None or planes["stage"] != "look":
-        return {}
-    return {
-        plane["node"]: "has an etcd pod that is not Ready" if plane["ready"] else "is not Ready"
-        for plane in planes["machines"]
-        if not plane["ready"] or plane["etcd_pod"] == "not-ready"
-    }
-
-
-def _may_fail(planes: Answer) -> str:
+def _may_fail(planes: OwnControlPlanes) -> str:
     count = planes["may_fail"]
     if count is None:
         is_unread = any(plane["etcd_pod"] == "unknown" for plane in planes["machines"])
@@ -59,7 +45,7 @@ def _may_fail(planes: Answer) -> str:
     return f"{how_many} may fail before etcd loses its quorum, judging by {source}."
 
 
-def _next_stage(planes: Answer, installed: bool) -> str | None:
+def _next_stage(planes: OwnControlPlanes, installed: bool) -> str | None:
     if planes["stage"] == "save":
         heal = follow_up("regrow", "heal", "control-planes")
         return f"Regrow takes snapshots of etcd, but heals no control plane. To let it: {heal}"

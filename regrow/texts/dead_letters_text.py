@@ -4,16 +4,12 @@ from __future__ import annotations
 
 from rich.console import Group, RenderableType
 
+from functions.admin.answers.actions import DeadLetterReport, DeadLetters
 from regrow.texts.output import table
-from regrow.texts.words import Answer
 
 
-def dead_letters(answer: Answer) -> RenderableType:
-    """Return the events that could not be processed, and what became of them.
-
-    The answer to `dead-letters` lists them under `dead_letters`. The answer to `put-back` divides
-    them into `put_back` and `left`.
-    """
+def dead_letters(answer: DeadLetters) -> RenderableType:
+    """Return the events that could not be processed, and what became of them."""
     returned = answer.get("put_back", ())
     remaining = [*answer.get("dead_letters", ()), *answer.get("left", ())]
     if not returned and not remaining:
@@ -28,7 +24,7 @@ def dead_letters(answer: Answer) -> RenderableType:
     return Group(rows, "", _summary(len(returned), remaining, has_tried="did" in answer))
 
 
-def _summary(returned: int, remaining: list[Answer], *, has_tried: bool) -> str:
+def _summary(returned: int, remaining: list[DeadLetterReport], *, has_tried: bool) -> str:
     total = returned + len(remaining)
     events = "1 event" if total == 1 else f"{total} events"
     if has_tried:
@@ -38,7 +34,7 @@ def _summary(returned: int, remaining: list[Answer], *, has_tried: bool) -> str:
     return f"{events} failed, and none can be returned. See: regrow runbook dead-letters"
 
 
-def _columns(letter: Answer) -> tuple[str, str, str, str]:
+def _columns(letter: DeadLetterReport) -> tuple[str, str, str, str]:
     """Return the cells SENT, QUEUE, MACHINES and ID of one event.
 
     An event may concern several machines, which then share one cell. The caller adds the cell

@@ -5,10 +5,11 @@ from __future__ import annotations
 from collections.abc import Iterator, Sequence
 from textwrap import indent
 
+from functions.admin.answers.history import SavedEvidence
 from functions.domain.machine.known_lines import CAUSES, likely_cause
 from functions.domain.machine.machine_evidence import LINES_FOR_CAUSE
 from infra.node.journals import MATCHES
-from regrow.texts.words import Answer, time_text
+from regrow.texts.words import time_text
 
 _OCCASIONS = {
     "reboot": "Before its reboot",
@@ -29,7 +30,7 @@ _TITLES = {
 }
 
 
-def evidence_text(machine: str, saved: Sequence[Answer]) -> str:
+def evidence_text(machine: str, saved: Sequence[SavedEvidence]) -> str:
     if not saved:
         return (
             f"Regrow has no evidence of {machine}. It saves some before it reboots or replaces an "
@@ -39,7 +40,7 @@ def evidence_text(machine: str, saved: Sequence[Answer]) -> str:
     return "\n\n".join(f"{title}\n{indent(text, '    ')}" for title, text in blocks)
 
 
-def summary(evidence: Answer) -> tuple[str, str]:
+def summary(evidence: SavedEvidence) -> tuple[str, str]:
     """Return a heading, and the likely cause with its line."""
     title = f"{_OCCASIONS.get(evidence['occasion'], 'Saved')}, at {time_text(evidence['at'])}"
     lines = _cause(evidence)
@@ -48,7 +49,7 @@ def summary(evidence: Answer) -> tuple[str, str]:
     return title, "\n".join(lines)
 
 
-def _cause(evidence: Answer) -> list[str]:
+def _cause(evidence: SavedEvidence) -> list[str]:
     """Search the journals here, because the machine's answer may have come too late."""
     parts = evidence["parts"]
     lines = [line for name in MATCHES for line in parts.get(name, ())]
@@ -59,7 +60,7 @@ def _cause(evidence: Answer) -> list[str]:
     return [f"The likely cause is {CAUSES[name].words}.", *its_line]
 
 
-def sections(evidence: Answer) -> Iterator[tuple[str, str]]:
+def sections(evidence: SavedEvidence) -> Iterator[tuple[str, str]]:
     for name, title in _TITLES.items():
         if name in evidence["parts"]:
             yield title, "\n".join(evidence["parts"][name]) or "(nothing)"

@@ -8,17 +8,19 @@ from itertools import groupby
 
 from rich.console import Group, RenderableType
 
+from functions.admin.answers.history import IncidentReport, ObservationReport, Report
 from functions.admin.incidents import incidents
 from functions.domain.objects.durations import duration_text
+from functions.domain.objects.history import Entry
 from functions.domain.objects.printable import excerpt, printable
 from regrow.texts.output import table
 from regrow.texts.timeline import Line, outcome, timeline
-from regrow.texts.words import Answer, plan_text
+from regrow.texts.words import plan_text
 
 _CAUSE_LENGTH = 60
 
 
-def history(entries: Sequence[Answer], start: datetime | None) -> str:
+def history(entries: Sequence[Entry], start: datetime | None) -> str:
     """Return the lines about one machine from `start` on, oldest first, each day under its date."""
     every_line = list(timeline(entries))
     # After a failed launch or an uncordon, more may follow, so `timeline` has no result for them.
@@ -33,17 +35,12 @@ def history(entries: Sequence[Answer], start: datetime | None) -> str:
     return "\n\n".join(days)
 
 
-def open_cases(report: Answer) -> RenderableType:
-    """Return every machine that Regrow works on, and what happened lately.
-
-    `report` is the answer to `report` without a machine. For a group that Regrow only observes, the
-    text says what Regrow would have done. Older functions list no incidents, and the oldest
-    not even the machines that have ended.
-    """
+def open_cases(report: Report) -> RenderableType:
+    """Return every machine that Regrow works on, and what happened lately."""
     parts: list[RenderableType] = []
     if report["open_cases"] or report["joining"]:
         parts.append(_in_progress(report))
-    if observations := report.get("observed"):
+    if observations := report["observed"]:
         parts.append(observed(observations, report["cluster"]))
     if not parts:
         parts.append("No case is open, and no machine is joining.")
@@ -57,7 +54,7 @@ def open_cases(report: Answer) -> RenderableType:
     return _with_blank_lines(parts)
 
 
-def _in_progress(report: Answer) -> RenderableType:
+def _in_progress(report: Report) -> RenderableType:
     """Return a table of the open cases, followed by the machines that are joining.
 
     For a case, SINCE is the time at which it was opened, and STATE is its phase.
@@ -82,7 +79,7 @@ def _with_blank_lines(parts: Iterable[RenderableType]) -> RenderableType:
     return Group(*spaced)
 
 
-def _recent(report: Answer) -> Iterator[tuple[str, ...]]:
+def _recent(report: Report) -> Iterator[tuple[str, ...]]:
     """Yield a row for each incident without an open case, and for each other machine that ended."""
     with_case = {case["instance"] for case in report["open_cases"]}
     listed = report.get("incidents", ())
@@ -96,25 +93,31 @@ def _recent(report: Answer) -> Iterator[tuple[str, ...]]:
             took = duration_text(
                 datetime.fromisoformat(ended_at) - datetime.fromisoformat(began_at)
             )
-            yield began_at, machine, incident["group"], took, _cause(incident), incident["result"]
+            yield (
+                began_at,
+                machine,
+                incident["group"],
+                took,
+                _cause(incident),
+                incident["result"] or "",
+            )
         elif machine not in with_case:
             yield began_at, machine, incident["group"], "", _cause(incident), "not ended"
     with_incident = {incident["instance"] for incident in listed}
     for ended in report.get("ended", ()):
         if ended["instance"] not in with_incident:
-            yield ended["ended_at"], ended["instance"], ended["group"], "", "", "ended"
+            yield ended["ended_at"], ended["instance"], ended["group"] or "", "", "", "ended"
 
 
-def _cause(incident: Answer) -> str:
-    """Return the first of the reasons. The history of the machine has all of them."""
-    return excerpt(incident["cause"].partition("; ")[0], _CAUSE_LENGTH)
+def _cause(incident: IncidentReport) -> str:
+    return excerpt(incident["cause"], _CAUSE_LENGTH)
 
 
 def _minute(at: str) -> str:
     return f"{datetime.fromisoformat(at):%Y-%m-%d %H:%M}"
 
 
-def observed(observations: Sequence[Answer], group: str) -> str:
+def observed(observations: Sequence[ObservationReport], group: str) -> str:
     """Return what Regrow would have done in a group that it only observes.
 
     Each observation is one problem of one machine; see `functions.domain.machine.observation`.
@@ -132,7 +135,7 @@ def observed(observations: Sequence[Answer], group: str) -> str:
     return "\n".join(lines)
 
 
-def _observation(observation: Answer) -> Iterator[str]:
+def _observation(observation: ObservationReport) -> Iterator[str]:
     """Yield two lines about one observed problem.
 
     The first line says when the problem began, on which machine, and how long it lasted. The second
@@ -140,7 +143,9 @@ def _observation(observation: Answer) -> Iterator[str]:
     """
     since = datetime.fromisoformat(observation["since"])
     state = observation["verdict"]
-    duration = _duration(since, observation["until"])
+    duration = "still lasts"
+    if until := observation["until"]:
+        duration = f"lasted {duration_text(datetime.fromisoformat(until) - since)} without Regrow"
     plan = plan_text(observation["steps"], installed=False)
     machine = observation["instance"]
     began_at = f"{since:%Y-%m-%d %H:%M}"
@@ -148,16 +153,3 @@ def _observation(observation: Answer) -> Iterator[str]:
     # The plan stands in the column of the machine's id.
     indent = " " * 20
     yield f"{indent}Regrow would {plan}"
-
-
-def _duration(since: datetime, until: str | None) -> str:
-    """Return how long a problem lasted, in whole minutes and at least one.
-
-    `until` is the ISO time of its end, or None while it lasts.
-    """
-    if not until:
-        return "still lasts"
-    duration = datetime.fromisoformat(until) - since
-    exact_minutes = duration.total_seconds() / 60
-    minutes = max(1, round(exact_minutes))
-    return f"lasted {minutes} min without Regrow"

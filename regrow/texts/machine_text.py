@@ -1,14 +1,12 @@
-"""The texts of `regrow explain`.
-
-Each function gets an answer of Regrow's functions, or a part of it, and returns what to show. The
-caller prints the result. `regrow.texts.words` translates the names of verdicts and steps.
-"""
+"""The texts of `regrow explain`."""
 
 from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
 from textwrap import indent
 
+from functions.admin.answers.machine import ExplainedMachine, PlannedStep
+from functions.admin.cluster_health import own_alerts
 from functions.domain.alerts.alert_texts import sentence
 from regrow.texts import obstacles_text
 from regrow.texts.output import NOT_INSTALLED, waits
@@ -16,8 +14,6 @@ from regrow.texts.renewal_text import progress
 from regrow.texts.words import (
     REPORTS,
     STEP_WORDS,
-    Answer,
-    alerts_to_print,
     is_over,
     report_text,
 )
@@ -26,18 +22,13 @@ _MOST_PODS = 20
 """How many pods are listed below one step of a plan."""
 
 
-def explanation(report: Answer, *, installed: bool) -> str:
+def explanation(report: ExplainedMachine, *, installed: bool) -> str:
     """Return the state of a machine, what Regrow will do, and what blocks that.
 
-    Without an installation, the text says what Regrow would do. `report` is the answer to `explain`
-    with a machine. These of its fields need a translation:
-
-    - `refused` says why the plan must not run now, and `lifted_by` says what would end that.
-    - `waits_for` is what the last pass waited for, such as a disruption budget.
-    - `unknown` lists why facts about the machine could not be read.
+    Without an installation, the text says what Regrow would do.
     """
     state = report["verdict"]
-    alerts = alerts_to_print(report)
+    alerts = own_alerts(report["alerts"])
     if state == "healthy" and any(report["machine"] in alert["machines"] for alert in alerts):
         state = "in service, but has an active alert"
     changes = [step for step in report["plan"] if step["step"] in STEP_WORDS.keys() - REPORTS]
@@ -46,7 +37,7 @@ def explanation(report: Answer, *, installed: bool) -> str:
         for step in report["plan"]
         if step["step"] in REPORTS
     ]
-    acts = installed and not report.get("only_observed")
+    acts = installed and not report["only_observed"]
     lines = [f"{report['machine']} is {state}: {report['reason']}", "", *reports]
     if changes or not reports:
         lines += _plan(report, changes, acts=acts)
@@ -55,13 +46,13 @@ def explanation(report: Answer, *, installed: bool) -> str:
     lines += obstacles_text.other_hooks(report)
     if not any(alert["alert"] == "stuck" for alert in alerts):
         lines += obstacles_text.possible_node(report)
-    if (paused := report.get("paused")) and paused != report["refused"]:
+    if (paused := report["paused"]) and paused != report["refused"]:
         lines += ["", paused]
-    if lacks := report.get("without_place"):
+    if lacks := report["without_place"]:
         lines += ["", f"In a drain, {lacks}."]
-    if report.get("outdated"):
+    if report["outdated"]:
         lines += ["", f"It is outdated, because {report['outdated_reason']}."]
-        lines += map(progress, report.get("renewals") or ())
+        lines += map(progress, report["renewals"] or ())
     for alert in alerts:
         lines += ["", f"Alert: {alert['subject']}", indent(alert["text"], "    ")]
     if not installed:
@@ -69,20 +60,20 @@ def explanation(report: Answer, *, installed: bool) -> str:
     return "\n".join(lines)
 
 
-def _obstacles(report: Answer, *, has_changes: bool, acts: bool) -> list[str]:
+def _obstacles(report: ExplainedMachine, *, has_changes: bool, acts: bool) -> list[str]:
     """Return the lines below the plan: why Regrow waits, until when, and what it does not know.
 
     A refusal takes the place of the last pass's wait. The list is empty if nothing is in the way.
     """
     lines = []
-    if report.get("only_observed"):
+    if report["only_observed"]:
         lines += ["", f"{report['refused']}, so it changes nothing."]
     elif refusal := report["refused"]:
         regrow_waits = waits(installed=acts)
         lines += ["", f"{regrow_waits}: {refusal}"]
     elif failure := list(obstacles_text.failures(report, report["machine"])):
         lines += ["", *failure]
-    elif has_changes and (last_wait := report.get("waits_for")):
+    elif has_changes and (last_wait := report["waits_for"]):
         # The wait of the last pass is over if the plan has no changes any more.
         lines += ["", f"Regrow waits: {last_wait}"]
     if condition := report["lifted_by"]:
@@ -93,7 +84,7 @@ def _obstacles(report: Answer, *, has_changes: bool, acts: bool) -> list[str]:
     return lines
 
 
-def _plan(report: Answer, changes: Sequence[Answer], *, acts: bool) -> list[str]:
+def _plan(report: ExplainedMachine, changes: Sequence[PlannedStep], *, acts: bool) -> list[str]:
     """Return the lines about the changes of the plan, or one line on why it has none.
 
     `changes` are the steps of the plan that change more than Regrow's own records.
@@ -108,7 +99,7 @@ def _plan(report: Answer, changes: Sequence[Answer], *, acts: bool) -> list[str]
         if step["step"] == "Requeue":
             regrow_waits = waits(installed=acts)
             return [f"  {regrow_waits}: {step['reason']}"]
-    if alerts_to_print(report):
+    if own_alerts(report["alerts"]):
         return ["  Regrow plans no step."]
     if is_over(report):
         return ["  There is nothing to do."]
@@ -116,7 +107,7 @@ def _plan(report: Answer, changes: Sequence[Answer], *, acts: bool) -> list[str]
     return ["  No step is due yet."]
 
 
-def _step(step: Answer) -> Iterator[str]:
+def _step(step: PlannedStep) -> Iterator[str]:
     """Yield what the step does and why, then the pods that it is about.
 
     A long list of pods is cut off, and a last line counts the rest.

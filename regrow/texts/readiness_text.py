@@ -1,33 +1,21 @@
-"""What `regrow status` and `regrow restore --rehearse` say about a restore before it is needed.
-
-`readiness` is the field of that name in an overview or in a dry run of `restore`. Older functions
-leave it out of the overview, and have no `obstacles` and `rehearsals` in it.
-"""
+"""What `regrow status` and `regrow restore --rehearse` say about a restore before it is needed."""
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from datetime import datetime, timedelta
 
+from functions.admin.answers.etcd import ObstacleReport, ReadinessReport, RehearsalReport
+from functions.admin.answers.overview import OverviewReport
 from functions.domain.alerts.alert_texts import sentence
 from functions.domain.objects.durations import duration_text
 from regrow.basics.advice import follow_up
-from regrow.texts.words import Answer
 
 
-def trouble(overview: Answer) -> list[str]:
-    """Return a problem of the cluster if Regrow takes snapshots that cannot be restored."""
-    useless = (overview.get("readiness") or {}).get("unrestorable")
-    if not useless:
-        return []
-    remedy = f". To correct this, {useless['remedy']}" if useless["remedy"] else ""
-    return [f"no snapshot would bring a lost cluster back: {useless['reason']}{remedy}"]
-
-
-def in_status(overview: Answer) -> Iterator[str]:
+def in_status(overview: OverviewReport) -> Iterator[str]:
     """Yield one line. If no restore is possible, a line for each remedy follows."""
     ready = overview.get("readiness")
-    if not ready or overview.get("restore") or overview.get("quorum_lost_since"):
+    if not ready or overview["restore"] or overview["quorum_lost_since"]:
         return
     yield ""
     against, when = ready["against_snapshot"], " if all control planes are lost"
@@ -37,23 +25,29 @@ def in_status(overview: Answer) -> Iterator[str]:
     if against:
         when = "" if ready["against_survivor"] else when
         yield f"Restore: not possible{when}: {'; '.join(against)}"
-        yield from (f"  {line}" for line in remedies(ready))
+        yield from (f"  {line}" for line in remedies(ready["obstacles"]))
         return
     parts = ["only on a survivor"] * ready["protected"] + [rehearsed(ready, overview["at"])]
-    has_failed = (ready["rehearsals"]["verdict"] or {}).get("result") == "failed"
+    verdict = ready["rehearsals"]["verdict"]
+    has_failed = verdict and verdict["result"] == "failed"
     if not has_failed and (seconds := ready["loses_at_most_s"]):
         loss = f"{seconds} s" if seconds < 120 else duration_text(timedelta(seconds=seconds))
         parts.append(f"would lose at most {loss} of writes")
     yield f"Restore: {'; '.join(parts)}"
 
 
-def remedies(ready: Answer) -> Iterator[str]:
-    for obstacle in ready.get("obstacles", ()):
+def alerting(ready: ReadinessReport | None) -> list[ObstacleReport]:
+    """Return the obstacles in AWS, which cause an alert."""
+    return [one for one in ready["obstacles"] if one["alerts"]] if ready else []
+
+
+def remedies(obstacles: Iterable[ObstacleReport]) -> Iterator[str]:
+    for obstacle in obstacles:
         if remedy := obstacle["remedy"]:
             yield sentence(f"To correct this, {remedy}").rstrip()
 
 
-def rehearsed(ready: Answer, now: str) -> str:
+def rehearsed(ready: ReadinessReport, now: str) -> str:
     verdict = ready["rehearsals"]["verdict"]
     if verdict is None:
         command = follow_up("regrow", "restore", "--rehearse")
@@ -66,7 +60,7 @@ def rehearsed(ready: Answer, now: str) -> str:
     return f"the rehearsal of {verdict['snapshot']['key']} has failed {ago}: {verdict['error']}"
 
 
-def result(rehearsal: Answer) -> str:
+def result(rehearsal: RehearsalReport) -> str:
     machine, key = rehearsal["machine"], rehearsal["snapshot"]["key"]
     if rehearsal["result"] == "postponed":
         return sentence(

@@ -1,7 +1,4 @@
-"""The texts about outdated machines and renewals, for `regrow status` and `regrow renew`.
-
-Older functions report neither. `functions.admin.renewal_report` has the fields.
-"""
+"""The texts about outdated machines and renewals, for `regrow status` and `regrow renew`."""
 
 from __future__ import annotations
 
@@ -12,10 +9,13 @@ from datetime import datetime
 from rich.console import RenderableType
 from rich.text import Text
 
+from functions.admin.answers.machine import MachineSummary
+from functions.admin.answers.overview import GroupReport, OverviewReport
+from functions.admin.answers.renewals import GroupToRenew, RenewalReport, RenewAnswer
 from functions.domain.alerts.alert_texts import named, sentence
 from regrow.basics.advice import follow_up
 from regrow.texts.output import indented
-from regrow.texts.words import Answer, counted
+from regrow.texts.words import counted
 
 _MOST_REASONS = 3
 _STAGES = {
@@ -28,63 +28,63 @@ _STAGES = {
 }
 
 
-def is_unknown(machine: Answer) -> bool:
+def is_unknown(machine: MachineSummary) -> bool:
     """EC2 may not list a machine that is joining or dead, and that needs no second mention."""
-    return machine.get("outdated", False) is None and machine["verdict"] == "healthy"
+    return machine["outdated"] is None and machine["verdict"] == "healthy"
 
 
-def count(machines: Sequence[Answer]) -> str:
+def count(machines: Sequence[MachineSummary]) -> str:
     """Return the cell OUTDATED of a group. It is empty if all its machines are current."""
-    outdated = sum(bool(machine.get("outdated")) for machine in machines)
+    outdated = sum(bool(machine["outdated"]) for machine in machines)
     if any(map(is_unknown, machines)):
         return f"{outdated} or more" if outdated else "unknown"
     return str(outdated or "")
 
 
-def why(machine: Answer) -> str:
+def why(machine: MachineSummary) -> str:
     """Return the cell OUTDATED of a machine."""
     if is_unknown(machine):
         return f"unknown: {machine['outdated_reason']}"
-    return machine["outdated_reason"] if machine.get("outdated") else ""
+    return (machine["outdated"] and machine["outdated_reason"]) or ""
 
 
-def summary(overview: Answer) -> str:
+def summary(overview: OverviewReport) -> str:
     """Return a few words for the first line of `regrow status`, or none."""
-    if renewing := [one["group"] for one in overview.get("renewals") or () if one["open"]]:
+    if renewing := [one["group"] for one in overview["renewals"] or () if one["open"]]:
         return f"renewing {', '.join(renewing)}"
-    outdated = sum(bool(machine.get("outdated")) for machine in overview["machines"])
+    outdated = sum(bool(machine["outdated"]) for machine in overview["machines"])
     return f"{outdated} outdated" if outdated else ""
 
 
-def progress(renewal: Answer) -> str:
+def progress(renewal: RenewalReport) -> str:
     total = renewal["total"]
     done = f", {max(0, total - renewal['remaining'])} of {total} replaced" if total else ""
     stage = _STAGES.get(renewal["stage"], renewal["stage"])
-    if renewal.get("refused"):
+    if renewal["refused"]:
         stage = "keeps outdated machines"
     return f"The renewal of {renewal['group']} {stage}{done}: {renewal['reason']}"
 
 
-def refusal(renewal: Answer) -> str:
+def refusal(renewal: RenewalReport) -> str:
     """Return which machines a renewal has kept, and what lets it go on."""
     renew = follow_up("regrow", "renew", renewal["group"])
     return "\n".join([f"{progress(renewal)}.", *renewal["details"], f"After that, run: {renew}"])
 
 
-def in_status(overview: Answer, *, installed: bool) -> Iterator[RenderableType]:
+def in_status(overview: OverviewReport, *, installed: bool) -> Iterator[RenderableType]:
     """Yield a paragraph for each group that has outdated machines or an unfinished renewal."""
-    renewals = {one["group"]: one for one in overview.get("renewals") or ()}
-    for group in overview.get("groups", ()):
+    renewals = {one["group"]: one for one in overview["renewals"] or ()}
+    for group in overview["groups"]:
         name = group["group"]
         machines = [machine for machine in overview["machines"] if machine["group"] == name]
-        outdated = [machine for machine in machines if machine.get("outdated")]
+        outdated = [machine for machine in machines if machine["outdated"]]
         renewal = renewals.get(name)
         lines = list(_reasons(outdated))
         if unknown := list(filter(is_unknown, machines)):
             reason = unknown[0]["outdated_reason"]
             lines.append(f"Not known for {counted(len(unknown), 'machine')}: {reason}")
         # The alert about a failure or a refusal says the rest.
-        if not (renewal and (renewal["stage"] == "failed" or renewal.get("refused"))):
+        if not (renewal and (renewal["stage"] == "failed" or renewal["refused"])):
             if renewal and _is_news(renewal, has_outdated=bool(outdated)):
                 lines.append(progress(renewal))
             if outdated and all(machine["protected"] for machine in outdated):
@@ -95,7 +95,7 @@ def in_status(overview: Answer, *, installed: bool) -> Iterator[RenderableType]:
             yield ""
             yield Text(f"Outdated in {name}: {count(machines) or 'none'}", style="bold")
             yield from map(indented, lines)
-        if meant := group.get("window_may_mean"):
+        if meant := group["window_may_mean"]:
             yield ""
             yield Text(
                 f"Warning: The window of {name}, {group['renew_window']}, stays open overnight. "
@@ -103,13 +103,13 @@ def in_status(overview: Answer, *, installed: bool) -> Iterator[RenderableType]:
             )
 
 
-def _is_news(renewal: Answer, *, has_outdated: bool) -> bool:
+def _is_news(renewal: RenewalReport, *, has_outdated: bool) -> bool:
     is_unfinished = has_outdated and renewal["stage"] != "finished"
     return bool(renewal["open"] or renewal["cleaning_up"] or is_unfinished)
 
 
-def _reasons(outdated: Iterable[Answer]) -> Iterator[str]:
-    by_reason: dict[str, list[str]] = defaultdict(list)
+def _reasons(outdated: Iterable[MachineSummary]) -> Iterator[str]:
+    by_reason: dict[str | None, list[str]] = defaultdict(list)
     for machine in outdated:
         by_reason[machine["outdated_reason"]].append(machine["machine"])
     reasons = list(by_reason.items())
@@ -119,7 +119,9 @@ def _reasons(outdated: Iterable[Answer]) -> Iterator[str]:
         yield f"and {omitted} more: {follow_up('regrow', 'machines')}"
 
 
-def _next(group: Answer, renewal: Answer | None, overview: Answer, *, installed: bool) -> str:
+def _next(
+    group: GroupReport, renewal: RenewalReport | None, overview: OverviewReport, *, installed: bool
+) -> str:
     """Return what would replace the outdated machines of a group without an open renewal."""
     renew = follow_up("regrow", "renew", group["group"])
     if not installed:
@@ -139,7 +141,7 @@ def _next(group: Answer, renewal: Answer | None, overview: Answer, *, installed:
     return f"{window} opens on {opens_at:%Y-%m-%d at %H:%M} UTC. To begin at once: {renew}"
 
 
-def plan(preview: Answer) -> str:
+def plan(preview: RenewAnswer) -> str:
     """Return what `regrow renew` would do. The groups are in the order of their renewal."""
     lines = []
     for group in preview["groups"]:
@@ -153,9 +155,7 @@ def plan(preview: Answer) -> str:
         ]
         lines += [f"    {line}" for line in named(listed).splitlines()]
         lacks = [
-            f"{one['machine']}  {one['without_place']}"
-            for one in machines
-            if one.get("without_place")
+            f"{one['machine']}  {one['without_place']}" for one in machines if one["without_place"]
         ]
         if lacks:
             lines.append("  These go only if a successor has room for their pods:")
@@ -167,7 +167,7 @@ def plan(preview: Answer) -> str:
     return "\n".join([*lines, "It stops at the first failure, and goes on without this terminal."])
 
 
-def _method(group: Answer, outdated: int) -> str:
+def _method(group: GroupToRenew, outdated: int) -> str:
     if not outdated:
         return "Regrow has no machine left to replace."
     replaces = f"Regrow replaces {outdated} of {counted(max(outdated, group['size']), 'machine')}"
@@ -177,16 +177,16 @@ def _method(group: Answer, outdated: int) -> str:
     return f"{replaces}, {pace} at a time. It launches first, and then drains."
 
 
-def skipped(answer: Answer) -> list[str]:
+def skipped(answer: RenewAnswer) -> list[str]:
     return [sentence(f"Left out: {one['reason']}").rstrip() for one in answer.get("skipped", ())]
 
 
-def stop_plan(preview: Answer) -> str:
+def stop_plan(preview: RenewAnswer) -> str:
     groups = ", ".join(one["group"] for one in preview["groups"])
     return f"Regrow will stop the renewal of {groups}. Drains that have begun will finish."
 
 
-def result(answer: Answer) -> str:
+def result(answer: RenewAnswer) -> str:
     if not answer["groups"]:
         return "No renewal is open." if answer["stop"] else "No machine is outdated."
     if not answer["stop"]:

@@ -1,18 +1,28 @@
-"""The texts of `regrow restore`, and what `regrow etcd` says about a restore.
-
-A `preview` is the answer to a dry run of `restore`; `functions.admin.restoring` makes it.
-"""
+"""The texts of `regrow restore`, and what `regrow etcd` says about a restore."""
 
 from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
 from datetime import UTC, datetime, timedelta
 
+from functions.admin.answers.etcd import (
+    EvidenceReport,
+    Intervals,
+    RefusalReport,
+    RemedyReport,
+    RestorePreview,
+    RestoreReport,
+    RestoreStep,
+    SnapshotList,
+    SnapshotReport,
+    SurvivorReport,
+)
 from functions.domain.alerts.alert_texts import sentence
 from functions.domain.objects.durations import duration_text
 from regrow.basics.advice import follow_up
+from regrow.basics.tables import aligned
 from regrow.texts import readiness_text
-from regrow.texts.words import Answer, time_text
+from regrow.texts.words import time_text
 
 _REMEDIES = {
     "start-instances": "start the instances again",
@@ -26,8 +36,7 @@ _BY_ITSELF = {
 }
 
 
-def evidence(preview: Answer) -> str:
-    found = preview["evidence"]
+def evidence(found: EvidenceReport, preview: RestorePreview) -> str:
     rows = [
         (
             machine["machine"],
@@ -43,22 +52,22 @@ def evidence(preview: Answer) -> str:
         f"The cluster should have {found['desired']}."
     ]
     if rows:
-        lines += ["", *_columns([("MACHINE", "ZONE", "EC2", "GROUP", "ETCD'S DATA"), *rows]), ""]
+        lines += ["", *aligned([("MACHINE", "ZONE", "EC2", "GROUP", "ETCD'S DATA"), *rows]), ""]
     lines.append(f"EC2 has terminated all {'other ' if rows else ''}control planes.")
     lines.append(f"Last verified snapshot: {_snapshot(found['snapshot'], preview['at'])}")
     return "\n".join(lines)
 
 
-def _data(machine: Answer, now: str) -> str:
+def _data(machine: SurvivorReport, now: str) -> str:
     if machine["problem"]:
         return f"unknown: {machine['problem']}"
     if machine["data"] != "yes":
-        return str(machine["data"])
-    at = machine.get("data_not_older_than")
+        return machine["data"]
+    at = machine["data_not_older_than"]
     return f"yes, as of {time_text(at)}, {_age(at, now)} ago" if at else "yes, of unknown age"
 
 
-def stop_plan(restore: Answer) -> str:
+def stop_plan(restore: RestoreReport) -> str:
     return (
         f"{progress(restore)}\n\nRegrow ends this restore, and begins no other for this loss. "
         "Until the API server starts, the machines get their old data back. After that, the "
@@ -66,19 +75,19 @@ def stop_plan(restore: Answer) -> str:
     )
 
 
-def plan(preview: Answer) -> str:
+def plan(remedy: RemedyReport, preview: RestorePreview) -> str:
     """Return the evidence, the remedy with its steps, and the loss."""
-    remedy = preview["remedy"]
-    lines = [evidence(preview), "", f"Remedy: {_REMEDIES[remedy['kind']]}."]
-    lines.append(f"Reason: {remedy['reason']}.")
-    steps = _steps(remedy, is_protected=bool(preview.get("protected")))
+    found = preview["evidence"]
+    lines = [evidence(found, preview), ""] if found else []
+    lines += [f"Remedy: {_REMEDIES[remedy['kind']]}.", f"Reason: {remedy['reason']}."]
+    steps = _steps(remedy, is_protected=bool(preview["protected"]))
     lines += [f"  {number}. {step}" for number, step in enumerate(steps, start=1)]
     lines += ["", f"What you lose: {remedy['loss']}."]
-    if warning := remedy.get("warning"):
+    if warning := remedy["warning"]:
         lines.append(f"CRITICAL: {warning}")
     if remedy["kind"] == "snapshot":
         lines += risks(preview)
-    if pause := preview["evidence"]["pause"]:
+    if found and (pause := found["pause"]):
         lines.append(f"{sentence(pause)}Your request overrides that only for the restore itself.")
     waiting = preview["restore"]
     if waiting and waiting["open"]:
@@ -89,14 +98,14 @@ def plan(preview: Answer) -> str:
     return "\n".join(lines)
 
 
-def risks(preview: Answer) -> list[str]:
+def risks(preview: RestorePreview) -> list[str]:
     """Return the obstacles in AWS, which the choice of a remedy does not know."""
-    found = [one for one in (preview["readiness"] or {}).get("obstacles", ()) if one["alerts"]]
+    found = readiness_text.alerting(preview["readiness"])
     lines = [f"Warning: {one['reason']}." for one in found]
-    return [*lines, *readiness_text.remedies({"obstacles": found})]
+    return [*lines, *readiness_text.remedies(found)]
 
 
-def _steps(remedy: Answer, *, is_protected: bool) -> Iterator[str]:
+def _steps(remedy: RemedyReport, *, is_protected: bool) -> Iterator[str]:
     machines = ", ".join(remedy["machines"])
     if remedy["kind"] == "start-instances":
         if broken := ", ".join(remedy["broken_hosts"]):
@@ -104,8 +113,8 @@ def _steps(remedy: Answer, *, is_protected: bool) -> Iterator[str]:
         yield f"Start {machines}."
         return
     yield f"Stop etcd and the other static pods on {machines}."
-    if remedy["kind"] == "snapshot":
-        yield f"Make a new etcd of one member from the snapshot {remedy['snapshot']['key']}."
+    if remedy["kind"] == "snapshot" and (snapshot := remedy["snapshot"]):
+        yield f"Make a new etcd of one member from the snapshot {snapshot['key']}."
     else:
         survivors = ", ".join(remedy["survivors"])
         best = "the newest intact" if len(remedy["survivors"]) > 1 else "the"
@@ -121,14 +130,14 @@ def _steps(remedy: Answer, *, is_protected: bool) -> Iterator[str]:
         yield "Take a snapshot, and let new control planes join."
 
 
-def refusal(refused: Answer) -> str:
+def refusal(refused: RefusalReport) -> str:
     text = f"Regrow cannot restore etcd: {refused['reason']}."
     if lifted_by := refused["lifted_by"]:
         text += f"\nThis changes when {lifted_by}"
     return text
 
 
-def nothing_to_restore(preview: Answer) -> str:
+def nothing_to_restore(preview: RestorePreview) -> str:
     text = f"etcd of {preview['cluster']} has a quorum, so there is nothing to restore."
     if preview["readiness"]:
         text += f"\n\n{readiness(preview)}"
@@ -140,11 +149,11 @@ def nothing_to_restore(preview: Answer) -> str:
     return text
 
 
-def step(begun: Answer) -> str:
+def step(begun: RestoreStep) -> str:
     return f"{datetime.fromisoformat(begun['at']).astimezone(UTC):%T}  {begun['text']}"
 
 
-def progress(restore: Answer) -> str:
+def progress(restore: RestoreReport) -> str:
     """Return an open restore with its steps so far."""
     lines = [f"Restore {restore['number']} is open: {_REMEDIES[restore['remedy']['kind']]}."]
     lines += map(step, restore["steps"])
@@ -153,23 +162,23 @@ def progress(restore: Answer) -> str:
     return "\n".join(lines)
 
 
-def report(restore: Answer) -> str:
+def report(restore: RestoreReport) -> str:
     return "\n".join(restore["report"])
 
 
-def readiness(preview: Answer) -> str:
+def readiness(preview: RestorePreview) -> str:
     """Return whether the cluster could be restored, for `regrow etcd`."""
     ready, last = preview["readiness"], preview["restore"]
     if ready is None:
         if last and last["open"]:
             return f"{progress(last)}\nTo follow it: regrow restore"
-        return readiness_unknown(preview["refused"]["reason"])
-    snapshot = preview["evidence"]["snapshot"]
+        return readiness_unknown(preview["refused"]["reason"] if preview["refused"] else "")
+    snapshot = preview["evidence"]["snapshot"] if preview["evidence"] else None
     if snapshot and snapshot["authorities_saved"]:
         keys = "yes"
     elif ready["saves_authorities"]:
         keys = "not for the last snapshot"
-    elif preview.get("protected"):
+    elif preview["protected"]:
         keys = f"no; {follow_up('regrow', 'protect', '--back-up-authorities')}"
     else:
         keys = "no; see back_up_authorities in the cluster file"
@@ -184,19 +193,18 @@ def readiness(preview: Answer) -> str:
     ]
     if intervals := preview.get("intervals"):
         rows.insert(3, ("time between snapshots", _interval(intervals)))
-    if "rehearsals" in ready:
-        rows.append(("rehearsal", readiness_text.rehearsed(ready, preview["at"])))
+    rows.append(("rehearsal", readiness_text.rehearsed(ready, preview["at"])))
     by_itself = _BY_ITSELF[ready["setting"]]
-    if preview.get("protected"):
+    if preview["protected"]:
         rows.append(("restore by itself", by_itself))
     else:
         rows.append((f'restore = "{ready["setting"]}"', f"by itself: {by_itself}"))
-    lines = [*_columns(rows), *readiness_text.remedies(ready)]
-    lines += [f"Not checked: {reason}" for reason in ready.get("unread", ())]
+    lines = [*aligned(rows), *readiness_text.remedies(ready["obstacles"])]
+    lines += [f"Not checked: {reason}" for reason in ready["unread"]]
     return "\n".join([*lines, *(f"Warning: {warning}" for warning in ready["warnings"])])
 
 
-def _interval(intervals: Answer) -> str:
+def _interval(intervals: Intervals) -> str:
     true_s, wanted_s = intervals["frequent_s"], intervals["wanted_s"]
     if not true_s:
         regular = duration_text(timedelta(seconds=intervals["regular_s"]))
@@ -206,17 +214,17 @@ def _interval(intervals: Answer) -> str:
     return f"{true_s} s"
 
 
-def snapshots(answer: Answer) -> str:
+def snapshots(answer: SnapshotList) -> str:
     rows = [
         (time_text(one["at"]), _age(one["at"], answer["at"]), str(one["revision"]), one["key"])
         for one in answer["snapshots"]
     ]
     if not rows:
         return "Regrow knows no such snapshot."
-    return "\n".join(_columns([("BEGAN", "AGE", "REVISION", "KEY"), *rows]))
+    return "\n".join(aligned([("BEGAN", "AGE", "REVISION", "KEY"), *rows]))
 
 
-def verified(preview: Answer) -> str:
+def verified(preview: RestorePreview) -> str:
     return (
         f"The snapshot of {_snapshot(preview['chosen'], preview['at'])}, is intact, and its "
         "authorities are saved. Going back to it loses every later write."
@@ -231,7 +239,7 @@ def _possible(obstacles: Sequence[str]) -> str:
     return f"not possible: {'; '.join(obstacles)}" if obstacles else "possible"
 
 
-def _snapshot(snapshot: Answer | None, now: str) -> str:
+def _snapshot(snapshot: SnapshotReport | None, now: str) -> str:
     if snapshot is None:
         return "none"
     return f"{time_text(snapshot['at'])}, {_age(snapshot['at'], now)} ago"
@@ -239,9 +247,3 @@ def _snapshot(snapshot: Answer | None, now: str) -> str:
 
 def _age(at: str, now: str) -> str:
     return duration_text(datetime.fromisoformat(now) - datetime.fromisoformat(at))
-
-
-def _columns(rows: Sequence[Sequence[str]]) -> list[str]:
-    """A plan is plain text, so it cannot use `output.table`."""
-    widths = [max(map(len, column)) for column in zip(*rows, strict=True)]
-    return ["  ".join(map(str.ljust, row, widths)).rstrip() for row in rows]

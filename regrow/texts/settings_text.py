@@ -2,18 +2,18 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from itertools import groupby
+from typing import Any
 
 from rich.console import Group, RenderableType
 from rich.text import Text
 
 from functions.domain.objects.printable import excerpt
 from regrow.texts.output import table
-from regrow.texts.words import Answer
 
 
-def settings(rows: Sequence[Answer]) -> RenderableType:
+def settings(rows: Sequence[Mapping[str, Any]]) -> RenderableType:
     """Return a table for each kind. Values that the operator has set are bold."""
     parts: list[RenderableType] = []
     for kind, of_kind in groupby(rows, key=lambda row: row["kind"]):

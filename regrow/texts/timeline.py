@@ -7,9 +7,10 @@ from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 from datetime import datetime
 
-from functions.admin.incidents import Incident, incidents, time_of
+from functions.admin.incidents import Incident, incidents, step_names, time_of
 from functions.domain.objects.durations import duration_text
-from regrow.texts.words import STEP_WORDS, Answer
+from functions.domain.objects.history import Entry
+from regrow.texts.words import STEP_WORDS
 
 _REPORTS = frozenset(
     {
@@ -31,8 +32,8 @@ _ZONE_STEPS = {
     "Terminate": "have its group terminate it",
     "TerminateAndShrink": "have its group terminate it without a replacement",
 }
-_ENDED_BY = {"IssueJoinToken": "it has no token", "ApproveCertificates": "it has its token, but"}
-"""A pass chooses its wait before it acts. After each step, a wait that begins so is outdated."""
+_END_A_WAIT = frozenset({"IssueJoinToken", "ApproveCertificates"})
+"""A pass chooses its wait before it acts, so the wait is outdated after these steps."""
 _BOOT_LOG_LINES = 10
 # `Installation` has replaced the line breaks of an answer by escapes.
 _LINE_BREAK = re.compile(r"(?:\\r)*\\n")
@@ -55,7 +56,7 @@ class Line:
         return f"\n{'':12}".join((f"{self.at:%H:%M:%S}  {self.text}", *self.quoted))
 
 
-def timeline(history: Sequence[Answer]) -> Iterator[Line]:
+def timeline(history: Sequence[Entry]) -> Iterator[Line]:
     """Yield each new state, each change, each new wait, and the result of each incident."""
     closed = {one.entries[-1]["at"]: one for one in incidents(history) if one.is_closed}
     state = wait = None
@@ -73,11 +74,11 @@ def timeline(history: Sequence[Answer]) -> Iterator[Line]:
             wait = None
             if incident.is_observation or state == "joining":
                 state = None
-        elif entry.get("then") and entry["then"] != wait:
+        elif entry.get("then") not in (None, "", wait) and _END_A_WAIT.isdisjoint(
+            step_names(entry)
+        ):
             wait = entry["then"]
-            ended = tuple(_ENDED_BY[one["step"]] for one in steps if one["step"] in _ENDED_BY)
-            if not wait.startswith(ended):
-                yield Line(at, at, f"waits{_for(wait)}")
+            yield Line(at, at, f"waits: {wait}")
 
 
 def outcome(incident: Incident) -> str:
@@ -93,20 +94,14 @@ def outcome(incident: Incident) -> str:
     wait = incident.entries[-1].get("then")
     if not wait:
         return "not ended"
-    return f"not ended; at {incident.last_at:%H:%M:%S} Regrow waited{_for(wait)}"
-
-
-def _for(wait: str) -> str:
-    """Return what follows the verb. Some reasons begin with "Regrow waits" themselves."""
-    rest = wait.removeprefix("Regrow waits ")
-    return f": {wait}" if rest == wait else f" {rest}"
+    return f"not ended; at {incident.last_at:%H:%M:%S} Regrow waited: {wait}"
 
 
 def one_line(text: str) -> str:
     return _LINE_BREAK.sub(" ", text)
 
 
-def _changes(entry: Answer) -> Iterator[Line]:
+def _changes(entry: Entry) -> Iterator[Line]:
     """Yield what the entry reports. Steps that change only Regrow's own records are left out."""
     at = time_of(entry)
     for step in entry.get("steps", ()):

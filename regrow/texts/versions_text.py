@@ -6,7 +6,8 @@ import re
 from collections.abc import Iterator
 from datetime import date, datetime
 
-from regrow.texts.words import Answer, counted
+from functions.admin.answers.overview import OverviewReport
+from regrow.texts.words import counted
 
 # The end of life of each minor version (https://kubernetes.io/releases/patch-releases/).
 _SUPPORT_ENDS = {
@@ -30,8 +31,7 @@ def support_ends(version: str | None) -> date | None:
     return _SUPPORT_ENDS.get(int(found[1])) if found else None
 
 
-def in_status(overview: Answer) -> Iterator[str]:
-    """Older functions report neither."""
+def in_status(overview: OverviewReport) -> Iterator[str]:
     version, images = overview.get("kubernetes"), overview.get("images") or []
     if version or images:
         yield ""

@@ -4,15 +4,10 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Mapping
 from datetime import UTC, datetime
-from typing import Any
 
+from functions.admin.answers.machine import ExplainedMachine
+from functions.admin.cluster_health import FINE
 from functions.reconcile.plan import STEP_WORDS as STEP_WORDS
-
-Answer = Mapping[str, Any]
-"""An answer of Regrow's functions, or a part of one."""
-
-FINE = frozenset({"healthy", "standby", "unmanaged"})
-"""Verdicts that need no action."""
 
 ONLY_REBALANCING = ["AZRebalance"]
 """Regrow always suspends this process for control planes, so `status` does not show it."""
@@ -30,16 +25,6 @@ REPORTS: Mapping[str, str] = {
 
 Such a step stays in the plan after its alert. So `status` and `explain` must not promise it.
 """
-_SAID_BY_A_MACHINE = frozenset({"action-postponed", "conflicting-data", "repair-exhausted"})
-
-
-def alerts_to_print(answer: Answer) -> list[Answer]:
-    """Return the active alerts that say more than the lines about their machines.
-
-    Older functions report none.
-    """
-    alerts = answer.get("alerts", ())
-    return [alert for alert in alerts if alert["alert"] not in _SAID_BY_A_MACHINE]
 
 
 def report_text(step: str, step_reason: str | None, known_reason: str) -> str:
@@ -51,18 +36,12 @@ def report_text(step: str, step_reason: str | None, known_reason: str) -> str:
     return f"{REPORTS[step]}{separator}{news}"
 
 
-def is_over(explained: Answer) -> bool:
+def is_over(explained: ExplainedMachine) -> bool:
     """Return whether the machine needs no action, or has ended.
 
     With any other verdict, an empty plan may only mean that the next step is not due yet.
     """
     return explained["verdict"] in FINE | {"dead"}
-
-
-def is_cleaned_up(machine: Answer) -> bool:
-    """Return whether nothing is left of the instance. EC2 still lists it for an hour."""
-    unfinished = any(machine[field] for field in ("planned", "then", "refused", "node"))
-    return machine["verdict"] == "dead" and not unfinished
 
 
 def plan_text(steps: Iterable[str], *, installed: bool = True) -> str:

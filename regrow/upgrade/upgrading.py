@@ -7,6 +7,8 @@ from contextlib import contextmanager
 from dataclasses import dataclass
 from typing import Any
 
+from functions.admin.answers.overview import OverviewReport, PauseReport
+from functions.admin.cluster_health import health_of
 from functions.domain.machine.pause_settings import UPGRADE_PAUSE_REASON
 from infra.node.patch_etcd import PATCHED
 from regrow.aws.shell import ScriptError
@@ -19,7 +21,6 @@ from regrow.installation import Installation
 from regrow.operations.following import read_patiently
 from regrow.operations.renewal import RenewalRefusedError, follow_renewals, renewal_request
 from regrow.texts import renewal_text, status_text
-from regrow.texts.words import Answer
 from regrow.upgrade.control_planes import ControlPlanes
 from regrow.upgrade.launch_templates import LaunchTemplates
 from regrow.upgrade.versions import (
@@ -104,17 +105,17 @@ class Upgrade:
         if reason := refusal(target, found):
             raise DeploymentError(reason)
         overview = self._overview()
-        if overview.get("restore"):
+        if overview["restore"]:
             restore = follow_up("regrow", "restore")
             raise DeploymentError(f"a restore of etcd is open. It must end first: {restore}")
         if has_begun(target, found):
             return found
-        if not status_text.is_settled(overview):
+        if not health_of(overview).is_settled:
             raise DeploymentError(
                 f"an upgrade needs a complete cluster: {status_text.summary(overview)}. To wait "
                 f"for that: {follow_up('regrow', 'status', '--wait')}"
             )
-        _refuse_pauses([pause for pause in overview["pauses"] if not self._is_own(pause)])
+        _refuse_pauses([pause for pause in overview["pauses"] or () if not self._is_own(pause)])
         return found
 
     def _patch_etcd(
@@ -174,17 +175,17 @@ class Upgrade:
             self.installation.act({"do": "resume"})
             self.say("Regrow is not paused")
 
-    def _cluster_pauses(self) -> list[Answer]:
-        return [pause for pause in self._overview()["pauses"] if self._is_of_cluster(pause)]
+    def _cluster_pauses(self) -> list[PauseReport]:
+        return [pause for pause in self._overview()["pauses"] or () if self._is_of_cluster(pause)]
 
-    def _is_of_cluster(self, pause: Answer) -> bool:
+    def _is_of_cluster(self, pause: PauseReport) -> bool:
         return (pause["of"], pause["source"]) == (self.installation.cluster, "table")
 
-    def _is_own(self, pause: Answer) -> bool:
+    def _is_own(self, pause: PauseReport) -> bool:
         return self._is_of_cluster(pause) and pause["reason"] == UPGRADE_PAUSE_REASON
 
-    def _overview(self) -> Answer:
-        overview = read_patiently(self.installation, {"do": "explain"})
+    def _overview(self) -> OverviewReport:
+        overview: OverviewReport = read_patiently(self.installation, {"do": "explain"})
         if overview["pauses"] is None:
             raise DeploymentError("Regrow cannot read its table, so its pauses are not known")
         return overview
@@ -205,7 +206,7 @@ def _steps_in_place(target: Version, found: Sequence[ControlPlane]) -> Iterator[
         yield f"If the image has a newer patch: take a snapshot, and run kubeadm upgrade.\n   {how}"
 
 
-def _refuse_pauses(pauses: Sequence[Answer]) -> None:
+def _refuse_pauses(pauses: Sequence[PauseReport]) -> None:
     if pauses:
         listed = ", ".join(f"{pause['of']} ({pause['reason']})" for pause in pauses)
         raise DeploymentError(

@@ -7,6 +7,7 @@ from typing import get_args
 
 import pytest
 
+from functions.admin.cluster_health import health_of
 from functions.admin.commands import handle
 from functions.admin.explain import explain_cluster
 from functions.admin.failing_steps import MAX_MACHINES_READ, failing_steps
@@ -365,7 +366,7 @@ def test_status_names_the_cause_and_the_remedy_when_a_step_is_denied(step, statu
     assert cause in status(overview)
     verb = "install" if drive.settings.api_server else "deploy"
     assert f"permissions: regrow {verb} --cluster {CLUSTER}" in status(overview)
-    assert status_text.exit_code(overview) == 1
+    assert health_of(overview).state == 1
 
 
 @pytest.mark.parametrize(
@@ -446,7 +447,7 @@ def test_other_failures_are_not_blamed_on_permissions(kind, command, exit_code, 
     assert [one["command"] for one in overview["failing_steps"]] == [command]
     assert cause in status(overview)
     assert "permissions" not in status(overview)
-    assert status_text.exit_code(overview) == exit_code
+    assert health_of(overview).state == exit_code
 
 
 def refuse_kubernetes(call):

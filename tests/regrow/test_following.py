@@ -39,7 +39,8 @@ def report(*entries: tuple[str, str, str]) -> Answer:
         }
         for at, step, then in entries
     ]
-    return answer_json({"cluster": "prod", "machine": ONE, "history": history, "joining": []})
+    empty = dict.fromkeys(("joining", "open_cases", "evidence"), ())
+    return answer_json({"cluster": "prod", "machine": ONE, "history": history, **empty})
 
 
 EARLIER = ("00:00", "CloseCase", "")

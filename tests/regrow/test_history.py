@@ -223,7 +223,7 @@ def test_the_history_of_a_machine_has_one_short_line_for_each_step(functions):
         "12:01:00  dead: EC2: terminated",
         "12:01:00  taint the Node out of service",
     ]
-    assert re.fullmatch(r"\S+  done after \d+ s: removed; drill-worker is complete", lines[-1])
+    assert re.fullmatch(r"\S+  done after \d+ s: removed; drill-worker is complete: .*", lines[-1])
     assert max(map(len, lines)) <= 100
 
 
@@ -276,7 +276,11 @@ def test_the_list_has_cause_duration_and_result_newest_first(functions):
         story(world)
     rows = [re.split(r"\s{2,}", row) for row in shown(functions, world) if row.startswith("2026")]
     assert [(row[1], row[4][:22], row[5]) for row in rows] == [
-        (ONE, "EC2: terminated", "removed; drill-worker is complete"),
+        (
+            ONE,
+            "EC2: terminated",
+            "removed; drill-worker is complete: 3 machines in service and Ready",
+        ),
         (THREE, "EC2 has scheduled syst", "back in service"),
         (TWO, "its kubelet last renew", "healthy again after a restart and a reboot"),
     ]

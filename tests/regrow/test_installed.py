@@ -8,10 +8,11 @@ import subprocess
 import sys
 from dataclasses import replace
 from datetime import UTC, datetime, timedelta
-from typing import Any, get_args
+from typing import get_args
 
 import pytest
 
+from functions.admin import commands
 from functions.admin.commands import handle
 from functions.domain.machine.observation import Observation
 from functions.domain.policy.policy import Mode
@@ -443,13 +444,10 @@ def test_explain_names_the_pods_and_the_budget_that_a_drain_waits_for(functions:
 
 def explained(verdict: str, *plan: dict[str, str]) -> str:
     """Return the text about a machine whose last pass waited for its pods."""
-    report: dict[str, Any] = {
-        "machine": ONE,
-        "verdict": verdict,
-        "reason": "so it is",
-        "unknown": [],
-    }
-    report |= {"plan": plan, "refused": None, "lifted_by": None, "waits_for": "its pods"}
+    report = commands.handle(
+        {"do": "explain", "machine": ONE}, desk_of(a_cluster()), SETTINGS, now=NOW
+    )
+    report |= {"verdict": verdict, "plan": plan, "waits_for": "its pods"}
     return machine_text.explanation(report, installed=True)
 
 

@@ -14,7 +14,10 @@ from tests.regrow.outdating import outdate
 
 LACK = f"the pod shop/db-0 needs 3 CPUs; the most free is 1.2 on {TWO}"
 COMMANDS = {
-    "replace": ({"machine": ONE, "dry_run": True}, lambda answer: answer.get("risk", "")),
+    "replace": (
+        {"machine": ONE, "dry_run": True},
+        lambda answer: " ".join(answer.get("risks", ())),
+    ),
     "renew": ({"dry_run": True}, renewal_text.plan),
     "explain": ({"machine": ONE}, lambda answer: machine_text.explanation(answer, installed=True)),
 }

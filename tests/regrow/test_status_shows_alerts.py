@@ -6,6 +6,7 @@ from datetime import timedelta
 
 import pytest
 
+from functions.admin.cluster_health import health_of
 from functions.admin.commands import handle
 from functions.domain.alerts.urgency import incident_of
 from functions.domain.disruption.outdated import Launch, Launches
@@ -404,7 +405,7 @@ def test_status_and_explain_show_an_alert_while_its_cause_lasts(name, capsys):
     assert name in SCENARIOS, "add a scenario, or list the alert as a past event"
     scenario = SCENARIOS[name]
     world = a_cluster(3, volumes=False, control_planes=scenario.control_planes)
-    assert status_text.is_settled(explained(world))
+    assert health_of(explained(world)).is_settled
     end_cause = scenario.cause(world)
     while not subjects_sent(world, name):
         assert world.now < NOW + 45 * MINUTE, f"only these were sent: {world.alerts}"
@@ -414,9 +415,9 @@ def test_status_and_explain_show_an_alert_while_its_cause_lasts(name, capsys):
         run(world, minutes)
         overview = explained(world)
         assert name in names(overview)
-        assert status_text.exit_code(overview) == scenario.exit_code
+        assert health_of(overview).state == scenario.exit_code
         # Only the operator can end a refusal, so `status --wait` does not wait for that.
-        assert status_text.is_settled(overview) == (name == "renewal-refused")
+        assert health_of(overview).is_settled == (name == "renewal-refused")
     words = scenario.words or subjects_sent(world, name)[0]
     assert words in printed(capsys, status_text.status(overview, region="here", installed=True))
     report = explained(world, machine=scenario.machine)
@@ -439,7 +440,7 @@ def test_a_failing_call_leaves_the_status_as_soon_as_its_machine_is_cleaned_up()
     end_cause()
     run(world, 2)
     assert any(until > world.now for _, until in world.active_alerts.values())
-    assert status_text.is_settled(explained(world))
+    assert health_of(explained(world)).is_settled
 
 
 def test_a_failing_step_for_no_single_machine_is_shown():

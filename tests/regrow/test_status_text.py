@@ -9,6 +9,7 @@ import pytest
 from rich.console import Console, Group
 from rich.table import Table
 
+from functions.admin.cluster_health import health_of
 from functions.admin.commands import handle
 from functions.domain.objects.resources import Condition, InstanceState
 from functions.domain.policy.policy import Mode
@@ -52,9 +53,9 @@ def test_a_budget_that_blocks_a_drain_is_named_and_becomes_trouble_after_a_minut
     overview = explained(world)
     assert "default/web-1-0: the budget allows none" in status(overview)
     assert "no trouble" not in status(overview)
-    assert status_text.exit_code(overview) == 0
+    assert health_of(overview).state == 0
     run_for(world, MINUTE)
-    assert status_text.exit_code(explained(world)) == 1
+    assert health_of(explained(world)).state == 1
 
 
 def test_a_machine_that_regrow_may_not_repair_gets_no_promise_of_a_report(status):
@@ -107,7 +108,7 @@ def test_a_node_that_regrow_does_not_manage_is_counted_apart(status):
     overview = explained(world)
     assert "other Nodes 1 0 not managed" in " ".join(status(overview).split())
     assert status_text.summary(overview) != "healthy"
-    assert status_text.exit_code(overview) == 0
+    assert health_of(overview).state == 0
 
 
 def without_api(world, error, kind=FailureKind.KUBERNETES_SILENT):

@@ -101,6 +101,7 @@ from functions.domain.machine.facts import (
 )
 from functions.domain.machine.observation import Observation
 from functions.domain.machine.pause_settings import UPGRADE_PAUSE_REASON
+from functions.domain.objects.history import Entry
 from functions.domain.objects.join_records import Admission, Approval, Invitation, JoinRecord
 from functions.domain.objects.resources import InstanceId, Role
 from functions.domain.policy.circuit_breaker import CircuitBreaker
@@ -785,7 +786,7 @@ class StateStore(
         }
         self._table.put(without_none(item))
 
-    def write_history(self, instance: InstanceId, at: datetime, entry: dict[str, object]) -> None:
+    def write_history(self, instance: InstanceId, at: datetime, entry: Entry) -> None:
         """Add an entry to the machine's history, and keep it for HISTORY_KEPT.
 
         The time is the key of the entry. So a second entry with the same time replaces the first.
@@ -799,7 +800,7 @@ class StateStore(
             }
         )
 
-    def history(self, instance: InstanceId) -> tuple[dict[str, Any], ...]:
+    def history(self, instance: InstanceId) -> tuple[Entry, ...]:
         """Return the history of one machine, oldest first. `at` is when the pass ended."""
         items = self._table.query(f"history#{instance}")
         return tuple(

@@ -26,7 +26,6 @@ from functions.domain.policy.policy import Policy
 from functions.reconcile.plan import (
     LATER,
     SOON,
-    TURN_TO_JOIN,
     AdmitToEtcd,
     AlertLaunchFailed,
     CompleteHook,
@@ -40,6 +39,8 @@ from functions.reconcile.plan import (
 )
 from functions.reconcile.plans.hooks import heartbeats
 from functions.reconcile.plans.joining import extend_deadline
+
+_TURN_TO_JOIN = "it is its turn to join"
 
 
 def is_joining(verdict: Verdict, facts: Facts, state: ControlPlaneState) -> bool:
@@ -74,7 +75,7 @@ def plan_protected_join(
         admission = stored.extended(now)
         steps = (
             *extend_deadline(admission, stored, Role.CONTROL_PLANE),
-            *_release_launch(group, verdict, facts, TURN_TO_JOIN),
+            *_release_launch(group, verdict, facts, _TURN_TO_JOIN, begins_join=True),
         )
         if now < admission.deadline:
             return Plan((*steps, Requeue(SOON, missing)))
@@ -92,7 +93,7 @@ def plan_protected_join(
         turn = ExtendJoinDeadline(admission, Role.CONTROL_PLANE, "it has begun to join by itself")
         # The next pass releases the launch, if this turn was stored.
         return Plan((*beats, turn, Requeue(SOON, missing)))
-    release = _release_launch(group, verdict, facts, TURN_TO_JOIN)
+    release = _release_launch(group, verdict, facts, _TURN_TO_JOIN, begins_join=True)
     return Plan((*beats, turn, *release, Requeue(SOON, missing)))
 
 
@@ -126,10 +127,16 @@ def _turn_blocker(
     return f"it waits until the Node of {dead[0]} is gone, which has its address" if dead else None
 
 
-def _release_launch(group: Group, verdict: Verdict, facts: Facts, reason: str) -> tuple[Step, ...]:
+def _release_launch(
+    group: Group, verdict: Verdict, facts: Facts, reason: str, *, begins_join: bool = False
+) -> tuple[Step, ...]:
     if not verdict.waits_in_hook(Transition.LAUNCHING):
         return ()
-    return (CompleteHook(facts.instance_id, group.name, Transition.LAUNCHING, reason),)
+    return (
+        CompleteHook(
+            facts.instance_id, group.name, Transition.LAUNCHING, reason, begins_join=begins_join
+        ),
+    )
 
 
 def _joined(

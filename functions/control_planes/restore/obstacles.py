@@ -10,7 +10,7 @@ from collections.abc import Iterator, Mapping
 from dataclasses import dataclass, field
 
 from functions.control_planes.restore.restore_decision import can_open, silence, snapshot_blocker
-from functions.domain.disruption.outdated import Launches, Outdated, means_no_template, why_outdated
+from functions.domain.disruption.outdated import Launches, Outdated, why_outdated
 from functions.domain.etcd.members import StoredSnapshot, Versions
 from functions.domain.etcd.rehearsal import Rehearsals
 from functions.domain.etcd.restore import Evidence, MachineState, RemedyKind
@@ -19,6 +19,7 @@ from functions.domain.machine.facts import Absent, Unknown
 from functions.domain.machine.restrictions import NEEDED_TO_REPLACE, resume_command
 from functions.domain.objects.printable import command_line, printable
 from functions.domain.objects.resources import LAUNCH_PROCESS, VERSION_TAG, Group
+from functions.errors import FailureKind
 from functions.settings import Settings
 
 _SNAPSHOT, _SURVIVOR = (RemedyKind.SNAPSHOT,), (RemedyKind.SURVIVOR,)
@@ -69,8 +70,8 @@ class Readiness:
     def unread(self) -> list[str]:
         of_backups = (self.is_stored, self.authorities, self.key_state)
         facts = (*of_backups, *self.launches.values(), *self.images.values())
-        reasons = (fact.reason for fact in facts if isinstance(fact, Unknown))
-        return [reason for reason in reasons if not means_no_template(reason)]
+        unknown = (fact for fact in facts if isinstance(fact, Unknown))
+        return [one.reason for one in unknown if one.kind is not FailureKind.NO_TEMPLATE]
 
 
 def obstacles(ready: Readiness, settings: Settings) -> list[RestoreObstacle]:
@@ -185,7 +186,7 @@ def _of_launches(ready: Readiness) -> Iterator[RestoreObstacle]:
             )
             yield RestoreObstacle(reason, f"run: {resume_command(group, *suspended)}", "suspended")
         if isinstance(launches, Unknown):
-            if means_no_template(launches.reason):
+            if launches.kind is FailureKind.NO_TEMPLATE:
                 reason = f"the launch template of {group.name} is gone"
                 yield RestoreObstacle(reason, "give the group a new launch template", "template")
             continue

@@ -823,18 +823,9 @@ def launches_shifted(group: str, zone: str, reason: str, until: datetime) -> Ale
 # Alerts about control planes and etcd
 
 
-def etcd_quorum_lost(cluster: str, answering: str, silent: str, snapshot: str) -> AlertMessage:
-    """Return the critical alert that too few voters of etcd answer.
-
-    - `answering`: a count such as `1 of 3 voters answer`.
-    - `silent`: the voters that do not answer, as one text.
-    - `snapshot`: a full sentence that says where to find a snapshot.
-    """
-    text = (
-        f"Only {answering}. These do not answer: {silent}. Kubernetes accepts no changes. "
-        f"Do not terminate a control plane that may still have etcd's data. {snapshot}\n"
-        "To get the quorum back: regrow restore\nIf that refuses: regrow runbook etcd"
-    )
+def etcd_quorum_lost(cluster: str, facts: str) -> AlertMessage:
+    """Return the critical alert that etcd takes no writes. `facts` are full sentences."""
+    text = f"{facts}\nTo get the quorum back: regrow restore\nIf that refuses: regrow runbook etcd"
     subject = f"etcd of {cluster} has lost its quorum"
     return AlertMessage("etcd-quorum-lost", subject, text, HOUR, CRITICAL)
 

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import re
 from collections import Counter
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass
@@ -77,11 +76,6 @@ class Launches:
         """
         has_parameter = any(option.image_is_parameter for option in self.options)
         return bool(self.options) and not self.is_mixed and not has_parameter
-
-
-def means_no_template(error: str) -> bool:
-    """Return whether reading a group's launches has failed because its template is gone."""
-    return bool(re.search(r"InvalidLaunchTemplate\S*NotFound|has no version", error))
 
 
 class OutdatedBy(Enum):

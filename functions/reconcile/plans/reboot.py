@@ -48,8 +48,8 @@ from functions.reconcile.plans.stopping import plan_stop
 # Kubernetes sends no requests to the pods of a Node that is not Ready. So their budgets hold the
 # reboot only for this long.
 NOT_READY_DRAIN = timedelta(minutes=2)
-REBOOTING = Requeue(LATER, "Regrow waits for the result of reboot")
-REPLACING = Requeue(LATER, "Regrow waits for the result of replace")
+REBOOTING = Requeue(LATER, "the repair step reboot has no result yet")
+REPLACING = Requeue(LATER, "the repair step replace has no result yet")
 
 
 def plan_reboot(

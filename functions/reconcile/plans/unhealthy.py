@@ -161,7 +161,7 @@ def plan_repair(
             advice = _advice(verdict, facts, repair, policy)
             reason = f"{_exhausted_reason(problem, record, repair)}\n{advice}"
             return (*steps, AlertUnrepairable(facts.instance_id, reason), *watch)
-    return (*steps, Requeue(LATER, f"Regrow waits for the result of {due.action.value}"))
+    return (*steps, Requeue(LATER, f"the repair step {due.action.value} has no result yet"))
 
 
 def reboot_instead(plan: Plan, verdict: Verdict, why: str = "") -> tuple[Step, ...]:

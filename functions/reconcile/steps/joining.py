@@ -9,6 +9,7 @@ from functions.domain.alerts import alert_texts
 from functions.domain.disruption.zones import ShiftKind, ZonalShift
 from functions.domain.machine.facts import FailedLaunch, Unknown, read_or_unknown
 from functions.domain.machine.known_lines import without_secrets
+from functions.domain.objects.history import Entry
 from functions.domain.objects.resources import STANDALONE, InstanceId, Role, Transition
 from functions.errors import ConfigurationError, RetryableError
 from functions.reconcile.cluster_snapshot import suspension_key
@@ -134,7 +135,7 @@ def report_failed_launch(
         return Unchanged()
     log = _boot_log(step.instance, ports)
     stored_log = log[-_STORED_LOG_LENGTH:]
-    entry: dict[str, object] = {
+    entry: Entry = {
         "gave_up": step.reason,
         "group": step.group,
         "boot_log": stored_log,

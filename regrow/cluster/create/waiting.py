@@ -3,12 +3,12 @@
 from __future__ import annotations
 
 import time
-from collections.abc import Callable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass
 from datetime import UTC, datetime, timedelta
-from typing import Any
 from uuid import uuid4
 
+from functions.admin.answers.overview import OverviewReport
 from functions.domain.objects.durations import duration_text
 from functions.domain.objects.requests import ALL_CONTROL_PLANES, ReconcileRequest
 from regrow import PROJECT
@@ -40,9 +40,12 @@ class Readiness:
     has_snapshot: bool
 
     @classmethod
-    def of(cls, cluster: str, groups: Sequence[Group], overview: Mapping[str, Any]) -> Readiness:
-        """`overview` is the answer to `explain`, or empty while there is no cluster."""
-        ready = frozenset(one["machine"] for one in overview.get("machines", ()) if one["ready"])
+    def of(
+        cls, cluster: str, groups: Sequence[Group], overview: OverviewReport | None
+    ) -> Readiness:
+        """`overview` is None while there is no cluster."""
+        machines = overview["machines"] if overview else []
+        ready = frozenset(one["machine"] for one in machines if one["ready"])
         desired = {group["AutoScalingGroupName"]: group["DesiredCapacity"] for group in groups}
         nodes = 0
         for group in groups:
@@ -52,8 +55,8 @@ class Readiness:
                 if member["LifecycleState"] == "InService"
             }
             nodes += min(len(in_service & ready), group["DesiredCapacity"])
-        control_plane = overview.get("control_plane") or {}
-        members = control_plane.get("etcd", {}).get("members", ())
+        control_plane = overview["control_plane"] if overview else None
+        members = control_plane["etcd"].get("members", []) if control_plane else []
         return cls(
             ready=ready,
             nodes=nodes,
@@ -61,7 +64,8 @@ class Readiness:
             voters=sum(member["responds"] and not member["is_learner"] for member in members),
             wanted_voters=desired.get(names.group(cluster), 1),
             # If the table cannot be read, this field is a mapping with the reason.
-            has_snapshot=isinstance(control_plane.get("snapshot_at"), str),
+            has_snapshot=control_plane is not None
+            and isinstance(control_plane["snapshot_at"], str),
         )
 
     @property
@@ -115,7 +119,7 @@ class Waiter:
         progress_at_s = shown_at_s = self._clock()
         most_done = 0
         groups: Sequence[Group] = ()
-        overview: Mapping[str, Any] = {}
+        overview = None
         shown = ""
         while True:
             try:
@@ -140,16 +144,16 @@ class Waiter:
             if self._clock() - progress_at_s >= patience.total_seconds():
                 what = f"No progress for {duration_text(patience)}: {state}."
                 machine = next(booting(groups, readiness.ready), None)
-                reasons = list(_reasons(overview))[:_MOST_REASONS]
+                reasons = list(_reasons(overview))[:_MOST_REASONS] if overview else []
                 raise self.boots.failure("\n".join([what, *reasons]), machine)
             self._sleep(READ_EVERY_S)
 
-    def _overview(self) -> Mapping[str, Any]:
+    def _overview(self) -> OverviewReport | None:
         """The functions can read the cluster only after its first control plane published it."""
         creator = names.parameter(self._cluster, "initialised-by")
         with aws_errors():
             exists = self._clients["ssm"].get_parameters(Names=[creator])["Parameters"]
-        return self._installation.read({"do": "explain"}) if exists else {}
+        return self._installation.read({"do": "explain"}) if exists else None
 
     def _hasten(self, groups: Sequence[Group], readiness: Readiness, *, exists: bool) -> None:
         """Ask for the work that a schedule would begin later, and show launches that fail.
@@ -200,17 +204,17 @@ class Waiter:
         )
 
 
-def _reasons(overview: Mapping[str, Any]) -> Iterator[str]:
+def _reasons(overview: OverviewReport) -> Iterator[str]:
     """Yield what the functions know about the delay."""
-    if held := overview.get("held"):
+    if held := overview["held"]:
         yield f"Regrow waits: {held}"
-    if unknown := (overview.get("control_plane") or {}).get("etcd", {}).get("reason"):
+    if (planes := overview["control_plane"]) and (unknown := planes["etcd"].get("reason")):
         yield f"etcd cannot be read: {unknown}"
-    for pause in overview.get("pauses") or ():
+    for pause in overview["pauses"] or ():
         yield f"{pause['of']} is paused: {pause['reason']}"
-    for alert in overview.get("alerts", ()):
+    for alert in overview["alerts"]:
         yield f"Alert: {alert['subject']}"
-    for machine in overview.get("machines", ()):
+    for machine in overview["machines"]:
         if not machine["ready"]:
             reason = machine["refused"] or machine["then"] or machine["reason"]
             yield f"{machine['machine']}: {reason}"

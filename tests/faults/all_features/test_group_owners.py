@@ -5,6 +5,7 @@ from datetime import timedelta
 
 import pytest
 
+from functions.admin.cluster_health import health_of
 from functions.admin.commands import handle
 from functions.domain.objects.resources import (
     CLUSTER_TAG,
@@ -16,7 +17,6 @@ from functions.domain.policy.group_owners import own_tags
 from functions.domain.policy.known_groups import KnownGroup
 from functions.domain.policy.stage_tags import tags_of, tags_to_heal
 from functions.errors import RetryableError
-from regrow.texts.status_text import exit_code
 from tests.faults.helpers.group_setup import (
     BY_GROUP,
     TERMINATES,
@@ -64,7 +64,7 @@ def roll(world):
 
 
 def status(world):
-    return exit_code(handle({"do": "explain"}, desk_of(world), INSTALLED, now=world.now))
+    return health_of(handle({"do": "explain"}, desk_of(world), INSTALLED, now=world.now)).state
 
 
 @pytest.mark.parametrize("with_second_group", [False, True])

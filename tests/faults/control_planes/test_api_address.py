@@ -52,7 +52,7 @@ def test_only_an_address_that_cannot_move_belongs_to_an_instance(host, is_lost):
 def test_replace_objects_only_for_that_machine(setting):
     cluster = with_address_on_first(setting)
     risks = {
-        one: command(cluster, do="replace", machine=one, dry_run=True).get("risk", "")
+        one: " ".join(command(cluster, do="replace", machine=one, dry_run=True).get("risks", ()))
         for one in (FIRST, SECOND)
     }
     assert f"{URL} belongs to {FIRST}" in risks[FIRST]

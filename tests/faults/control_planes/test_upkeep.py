@@ -4,8 +4,9 @@ from dataclasses import replace
 
 import pytest
 
+from functions.admin.cluster_health import health_of
 from functions.errors import ConfigurationError, RetryableError
-from regrow.texts import certificates_text, status_text
+from regrow.texts import certificates_text
 from tests.faults.helpers.control_planes import DAY, expiring
 from tests.faults.helpers.driving import at
 from tests.faults.helpers.operator_actions import (
@@ -194,7 +195,7 @@ def test_a_protected_cluster_is_warned_and_renewed_only_if_its_owner_allows_it(d
     cluster.run(3 * MINUTE)
     assert alerts_in_status(cluster) == ["certificates-expire"] * warned
     assert "to be renewed by you" in status_lines(cluster)
-    assert status_text.is_settled(command(cluster, do="explain"))
+    assert health_of(command(cluster, do="explain")).is_settled
     assert tasks(cluster) == []
     cluster.drive.settings = installed(
         "heal", REGROW_RENEW_CERTIFICATES="yes", REGROW_DEFRAGMENT="yes"

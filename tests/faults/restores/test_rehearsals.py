@@ -5,14 +5,15 @@ from datetime import timedelta
 
 import pytest
 
+from functions.admin.cluster_health import health_of
 from functions.domain.disruption.outdated import Launch, Launches
 from functions.domain.etcd.rehearsal import Result
 from functions.domain.etcd.restore import Stage
 from functions.domain.machine.facts import Absent
 from functions.domain.objects.requests import ALL_CONTROL_PLANES, ReconcileRequest
 from functions.domain.objects.resources import VERSION_TAG
-from functions.errors import ConfigurationError, RetryableError
-from regrow.texts import readiness_text, status_text
+from functions.errors import ConfigurationError, FailureKind, RetryableError
+from regrow.texts import readiness_text
 from tests.faults.helpers.driving import at
 from tests.faults.helpers.operator_actions import command
 from tests.faults.helpers.renewals import IMAGE, OLD
@@ -38,7 +39,7 @@ def rehearse(cluster):
 
 def status(cluster):
     overview = command(cluster, do="explain")
-    return "\n".join(readiness_text.in_status(overview)).strip(), status_text.exit_code(overview)
+    return "\n".join(readiness_text.in_status(overview)).strip(), health_of(overview).state
 
 
 def suspend(process):
@@ -61,7 +62,10 @@ def empty_the_bucket(world):
 def delete_the_template(world):
     def refuse(call):
         if call.method == "launches":
-            raise RetryableError("EC2: InvalidLaunchTemplateId.NotFound: it does not exist")
+            raise RetryableError(
+                "EC2: InvalidLaunchTemplateId.NotFound: it does not exist",
+                kind=FailureKind.NO_TEMPLATE,
+            )
 
     world.before = refuse
 

@@ -2,6 +2,7 @@
 
 import pytest
 
+from functions.admin.cluster_health import health_of
 from regrow.texts import status_text
 from tests.faults.helpers.operator_actions import command
 from tests.faults.helpers.protected import Protected, installed
@@ -15,7 +16,7 @@ KINDS = {
 
 def status(cluster):
     overview = command(cluster, do="explain")
-    return status_text.exit_code(overview), status_text.summary(overview)
+    return health_of(overview).state, status_text.summary(overview)
 
 
 @pytest.mark.parametrize("kind", KINDS)

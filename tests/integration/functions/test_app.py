@@ -231,7 +231,7 @@ def test_a_drill_terminates_one_worker_of_a_healthy_cluster(
     one, other = sorted(a_group(account.clients))
     serve_nodes(api_server, one, other)
     dry_run = account.invoke("drill", sample("drill-dry-run"))
-    assert (dry_run["machine"], dry_run.get("risk")) == (one, None)
+    assert (dry_run["machine"], dry_run.get("risks")) == (one, None)
     assert account.invoke("drill", sample("drill"))["did"] == "drill"
     described = account.clients("ec2").describe_instances(InstanceIds=[one, other])["Reservations"]
     states = {

@@ -170,6 +170,7 @@ def test_a_healthy_cluster_is_explained_with_one_entry_for_each_machine(three: W
         "drain_end": None,
         "other_hooks": None,
         "waits_in": None,
+        "steps": None,
         "possible_node": None,
         "machine": ONE,
         "group": WORKERS,

@@ -9,8 +9,9 @@ from typing import Any
 import pytest
 from hypothesis import given
 
+from functions.admin.explain import Explanation
 from functions.admin.history import case_report
-from functions.admin.report import decision_report
+from functions.admin.report import explained_report
 from functions.admin.shown import to_json_data
 from functions.domain.machine.assess import VerdictKind, assess
 from functions.domain.machine.facts import Absent, Facts, Unknown
@@ -49,7 +50,7 @@ def decision(seen: Facts, refusal: Refusal | None = None) -> Decision:
 @pytest.mark.slow
 @given(FACTS)
 def test_any_decision_can_be_shown(seen: Facts) -> None:
-    shown = decision_report(decision(seen))
+    shown = explained_report(Explanation(decision(seen)))
     assert json.loads(json.dumps(shown)) == shown
 
 
@@ -57,7 +58,7 @@ def test_a_decision_shows_its_verdict_steps_refusal_and_unreadable_facts() -> No
     dead = facts(
         instance=instance(ONE, InstanceState.TERMINATED), stored=Unknown("DynamoDB does not answer")
     )
-    shown = decision_report(decision(dead, Refusal("the table cannot be read", None)))
+    shown = explained_report(Explanation(decision(dead, Refusal("the table cannot be read", None))))
     assert (shown["machine"], shown["verdict"], shown["refused"]) == (
         ONE,
         "dead",

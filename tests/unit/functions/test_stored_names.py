@@ -24,3 +24,12 @@ def test_an_old_entry_gets_new_names_and_keeps_its_sentences():
         "steps": [step | {"step": "AlertUnrepairable"}, {"step": "Cordon"}],
         "failed_steps": [{"step": "RevokeJoinToken", "cause": "denied", "kind": "other"}],
     }
+
+
+def test_what_only_a_sentence_said_in_an_old_entry_becomes_a_field():
+    turn = {"step": "CompleteHook", "reason": "it is its turn to join"}
+    joined = turn | {"reason": "it has joined"}
+    entry = stored_names.history_entry({"because": "a sweep", "steps": [turn, joined]})
+    assert [step.get("begins_join") for step in entry["steps"]] == [True, None]
+    assert "only_observed" not in entry
+    assert stored_names.history_entry({"because": "Regrow only observes"})["only_observed"]

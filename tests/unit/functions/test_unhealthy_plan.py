@@ -202,7 +202,7 @@ def test_a_repair_step_has_all_earlier_attempts_and_the_current_problem(
     assert (step.record, step.reason) == (known, str(assess(silent(silent_s)).problem))
     assert not isinstance(step, RestartService) or step.service == "kubelet"
     rung = list(RepairAction)[len(tried)]
-    assert request == Requeue(LATER, f"Regrow waits for the result of {rung.value}")
+    assert request == Requeue(LATER, f"the repair step {rung.value} has no result yet")
 
 
 def test_records_of_health_problems_give_their_reason() -> None:

@@ -20,6 +20,7 @@ from functions.domain.etcd import restore
 from functions.domain.etcd.members import Snapshot, StoredSnapshot
 from functions.domain.machine.pod_marks import SilentHosts
 from functions.domain.machine.silent_hosts import Host
+from functions.domain.objects.history import Entry
 from functions.domain.objects.join_records import NODE_REGISTERED
 from functions.domain.objects.leases import LeaseReading, unreachable_key
 from functions.domain.policy.circuit_breaker import InstanceHealth
@@ -283,7 +284,8 @@ class Table:
             steps = (restore.RestoreStep(restore.Stage.CLEANING, began, ""),)
             source = restore.Source(chosen, 1, snapshot.at, snapshot)
             store.save_restore(restore.Restore(1, remedy, began, began, steps, source=source))
-            entry: dict[str, object] = {"steps": [{"step": LeaveLoadBalancers.NAME}]}
+            at = began.isoformat()
+            entry: Entry = {"steps": [{"step": LeaveLoadBalancers.NAME, "at": at, "reason": ""}]}
             store.write_history(machine(SUBJECT), began, entry)
 
     def answer(self, action: str, asked: dict[str, Any]) -> tuple[str, str]:

@@ -46,7 +46,7 @@ def test_a_reason_with_a_full_stop_gets_no_second_one() -> None:
 def test_a_command_of_the_text_itself_ends_its_line() -> None:
     kept = alert_texts.launch_failed(ONE, WORKERS, "no token", "", abandoned=False)
     assert any(line.endswith(f"--instance-id {ONE}") for line in kept.text.splitlines())
-    lost = alert_texts.etcd_quorum_lost("drill", "1 of 3 voters answer", "b; c", "It is in s3://b.")
+    lost = alert_texts.etcd_quorum_lost("drill", "Only 1 of 3 voters answer.")
     assert lost.text.endswith("regrow runbook etcd")
 
 
