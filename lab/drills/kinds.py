@@ -39,6 +39,7 @@ from lab.drills.helpers.setup import (
 )
 from lab.drills.installing.secrets_key import disable_the_key
 from lab.drills.installing.upgrade_kubernetes import upgrade_kubernetes
+from lab.drills.installing.upgrade_open_work import upgrade_with_open_work
 from lab.drills.installing.upgrade_regrow import upgrade, upgrade_released_cluster
 from lab.drills.joins.foreign_machine import meet_a_stranger
 from lab.drills.joins.hostile_join import join_as_another
@@ -452,6 +453,17 @@ _ALL = (
         "the upgrade ends no machine, and this version heals the cluster with its old image, also "
         "after its move to a KMS key",
         upgrade_released_cluster,
+        deploys_released=True,
+        released_image=True,
+        released_stacks=True,
+        ends_world=True,
+    ),
+    Kind(
+        "from-release-busy",
+        "the released version is upgraded while a drain, a renewal and a restore are open",
+        "this version finishes each of them, and shows the history of the released one",
+        upgrade_with_open_work,
+        control_planes=3,
         deploys_released=True,
         released_image=True,
         released_stacks=True,
