@@ -38,11 +38,9 @@ apt = if [ "$$(id -u)" = 0 ] && command -v apt-get >/dev/null; \
 
 .DEFAULT_GOAL := help
 
-# These targets run a part of tests/suites.toml, or a group of parts.
+# These targets run a part of tests/suites.toml, or a group of parts. `make test-all PARTS=…` runs any.
 PART_TARGETS := lint quick_faults quick_units released light_healing slow_faults slow_units clients healing \
-	light light_world light_places integration integration_aws integration_kubernetes e2e \
-	e2e_control_planes rare_faults rare_workers rare_control_planes large_clusters existing_clusters \
-	old_etcd renewals upkeep zones workloads trials slow_aws new_clusters upgrades released_clusters from_git stock_linux
+	light light_places integration e2e e2e_control_planes trials slow_aws stock_linux
 
 .PHONY: help python venv machines drill demo check test test-ci test-release test-all release programs drills \
 	unit slow debian_tools mutation docs up status down clean shell create deploy bench $(PART_TARGETS)

@@ -113,7 +113,9 @@ def test_every_command_has_its_options(page):
 def test_every_make_command_has_its_target_and_its_drill(arguments):
     target, *assignments = arguments
     makefile = (CHECKOUT / "Makefile").read_text()
-    assert f"\n{target}:" in makefile or target in PARTS_AND_GROUPS
+    parts = makefile.partition("PART_TARGETS :=")[2].partition("\n\n")[0].split()
+    is_drill = target.startswith("drill-") and target in PARTS_AND_GROUPS
+    assert f"\n{target}:" in makefile or target in parts or is_drill
     for assignment in assignments:
         variable, value = assignment.split("=")
         assert f"$({variable})" in makefile or f"export {variable}" in makefile
