@@ -21,23 +21,20 @@ from functions.domain.policy.condition_rules import RULE_TAG
 class Entry:
     """`default` is a value as the operator would type it, or empty if there is none.
 
-    `older_name` works too. `setting` is the setting that a tag replaces for its group.
+    `setting` is the setting that a tag replaces for its group.
     """
 
     name: str
     default: str
     meaning: str
-    older_name: str = ""
     setting: str = ""
 
 
-SETTINGS = tuple(Entry(row.name, row.default_text, row.meaning, row.older_name) for row in rows.ALL)
+SETTINGS = tuple(Entry(row.name, row.default_text, row.meaning) for row in rows.ALL)
 
 
 def _overriding(tag: str, row: rows.Setting[Any]) -> Entry:
-    """`tag` may be an older name."""
-    newer = repair_policy.NEWER_TAGS.get(tag)
-    return Entry(newer or tag, row.default_text, row.meaning, tag if newer else "", row.name)
+    return Entry(tag, row.default_text, row.meaning, row.name)
 
 
 GROUP_TAGS = (

@@ -15,16 +15,12 @@ Parsed = TypeVar("Parsed")
 
 
 class Setting(NamedTuple, Generic[Value]):
-    """`default_text` is the default as the operator would type it, or empty if there is none.
-
-    `older_name` works too. If both names are set, their values must agree.
-    """
+    """`default_text` is the default as the operator would type it, or empty if there is none."""
 
     name: str
     kind: Kind[Value]
     default_text: str
     meaning: str
-    older_name: str
 
     @property
     def default(self) -> Value:
@@ -40,11 +36,9 @@ class Setting(NamedTuple, Generic[Value]):
 ALL: list[Setting[Any]] = []
 
 
-def _row(
-    name: str, kind: Kind[Value], default: str, meaning: str, *, older_name: str = ""
-) -> Setting[Value]:
+def _row(name: str, kind: Kind[Value], default: str, meaning: str) -> Setting[Value]:
     """Add a setting to `ALL`, and return it."""
-    setting = Setting(name, kind, default, meaning, older_name)
+    setting = Setting(name, kind, default, meaning)
     ALL.append(setting)
     return setting
 
@@ -56,7 +50,7 @@ _MAX_HOOK_S = 172_800
 MODE = _row("REGROW_MODE", one_of("heal", "by-group", "observe"), "heal",
     "where Regrow acts: heal, by-group or observe")
 ALERT_LEVEL = _row("REGROW_ALERT_LEVEL", one_of("trouble", "outcome", "all"), "trouble",
-    "which alerts you get: trouble, outcome or all", older_name="REGROW_TELL")
+    "which alerts you get: trouble, outcome or all")
 MONITORING = _row("REGROW_MONITORING", one_of("full", "minimal"), "full",
     "full, or minimal: only the alarms about Regrow itself")
 MAX_IN_FLIGHT = _row("REGROW_MAX_IN_FLIGHT", number(1, 100), "2",
@@ -139,18 +133,18 @@ IMPAIRED_AFTER = _row("REGROW_IMPAIRED_AFTER_S", seconds(5, 86_400), "120",
 SILENT_AFTER = _row("REGROW_SILENT_AFTER_S", seconds(5, 86_400), "180",
     "the wait before repair, if a kubelet is silent")
 REPAIR_IMPAIRED = _row("REGROW_REPAIR_IMPAIRED", kinds.REPAIR_STEPS, "replace",
-    "the repair steps if EC2's status checks fail too", older_name="REGROW_LADDER_IMPAIRED")
+    "the repair steps if EC2's status checks fail too")
 # The reboot gets a long wait, because EC2 forces it on a hanging machine only after minutes.
 REPAIR_SILENT = _row("REGROW_REPAIR_SILENT", kinds.REPAIR_STEPS, "restart=90 reboot=420 replace",
-    "the repair steps if a kubelet is silent", older_name="REGROW_LADDER_SILENT")
+    "the repair steps if a kubelet is silent")
 FAST_REPLACE = _row("REGROW_FAST_REPLACE", kinds.YES_OR_NO, "no",
     "yes replaces a dead host at once, and skips its shutdown")
 REPAIR_FLAPPING = _row("REGROW_REPAIR_FLAPPING", kinds.YES_OR_NO, "no",
     "yes also repairs a worker that fails briefly but often")
 MAX_UNAVAILABLE_PERCENT = _row("REGROW_MAX_UNAVAILABLE_PERCENT", number(1, 100), "20",
-    "the share of a group that may be unavailable", older_name="REGROW_UNWELL_PERCENT")
+    "the share of a group that may be unavailable")
 MAX_UNAVAILABLE_COUNT = _row("REGROW_MAX_UNAVAILABLE_COUNT", number(0, 100), "1",
-    "so many machines of a group may always be unavailable", older_name="REGROW_UNWELL_FLOOR")
+    "so many machines of a group may always be unavailable")
 REPLACED_AN_HOUR = _row("REGROW_REPLACED_AN_HOUR", number(0, 100), "3",
     "unhealthy machines of a group that are replaced in an hour")
 # fmt: on

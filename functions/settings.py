@@ -23,6 +23,7 @@ from functions.errors import ConfigurationError
 from functions.setting_defaults import Setting
 from functions.setting_kinds import LABEL_PAIR as LABEL_PAIR
 from functions.setting_kinds import Kind, Value
+from functions.stored_names import names_of
 
 FREQUENT_SNAPSHOTS = rows.FREQUENT_SNAPSHOT.name
 SAVE_JOURNALS = rows.SAVE_JOURNALS.name
@@ -357,14 +358,14 @@ class _Reader:
     def read_as(self, row: Setting[Any], kind: Kind[Value]) -> Value:
         """Like `read`, but `kind` parses the text."""
         default = row.default_as(kind)
-        given = []
-        for name in filter(None, (row.name, row.older_name)):
+        names, given = names_of(row.name), []
+        for name in names:
             value = self._parsed(name, kind)
             if self._text(name):
                 given.append(default if value is None else value)
         if given and given[0] != given[-1]:
             self.errors.append(
-                f"{row.name} and its older name {row.older_name} differ; set only {row.name}"
+                f"{row.name} and its older name {names[-1]} differ; set only {row.name}"
             )
         return given[0] if given else default
 

@@ -1,4 +1,7 @@
-"""The names that earlier versions have stored in histories. Nothing writes them."""
+"""Read the names that earlier versions have stored: in histories, settings and tags.
+
+Nothing writes them.
+"""
 
 from __future__ import annotations
 
@@ -38,6 +41,48 @@ _VERDICTS = {
     "held": "undecided",
     "parked": "standby",
 }
+_SETTINGS = {
+    "REGROW_TELL": "REGROW_ALERT_LEVEL",
+    "REGROW_LADDER_IMPAIRED": "REGROW_REPAIR_IMPAIRED",
+    "REGROW_LADDER_SILENT": "REGROW_REPAIR_SILENT",
+    "REGROW_UNWELL_PERCENT": "REGROW_MAX_UNAVAILABLE_PERCENT",
+    "REGROW_UNWELL_FLOOR": "REGROW_MAX_UNAVAILABLE_COUNT",
+}
+_TAGS = {
+    "regrow:ladder-impaired": "regrow:repair-impaired",
+    "regrow:ladder-silent": "regrow:repair-silent",
+}
+_OLDER_NAMES = {current: older for older, current in (_SETTINGS | _TAGS).items()}
+_FAST_REPLACE_TAG = "regrow:fast-replace"
+# `regrow heal` of 0.4.0 wrote these three together to disable repair.
+_REPAIR_OFF = {**dict.fromkeys(_TAGS, "none"), _FAST_REPLACE_TAG: "no"}
+
+
+def names_of(name: str) -> tuple[str, ...]:
+    """Return all names of a setting or a tag. The first one that is set counts."""
+    return (name, _OLDER_NAMES[name]) if name in _OLDER_NAMES else (name,)
+
+
+def name_in_use(name: str, values: Mapping[str, str]) -> str:
+    """Return the name under which the value counts, or the current name if it is not set."""
+    return next((one for one in names_of(name) if one in values), name)
+
+
+def current_settings(stored: Mapping[str, str]) -> dict[str, str]:
+    return _renamed(stored, _SETTINGS)
+
+
+def current_tags(stored: Mapping[str, str]) -> dict[str, str]:
+    """Return a group's tags with today's names, and without a value that nobody has chosen."""
+    tags = _renamed(stored, _TAGS)
+    if _REPAIR_OFF.items() <= stored.items() and stored.keys().isdisjoint(_TAGS.values()):
+        del tags[_FAST_REPLACE_TAG]
+    return tags
+
+
+def _renamed(stored: Mapping[str, str], names: Mapping[str, str]) -> dict[str, str]:
+    older = {names[name]: value for name, value in stored.items() if name in names}
+    return older | {name: value for name, value in stored.items() if name not in names}
 
 
 def step_name(stored: str) -> str:

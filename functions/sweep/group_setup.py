@@ -38,11 +38,11 @@ from functions.domain.policy.renewal_tags import read_renewal_tags
 from functions.domain.policy.repair_policy import (
     REPAIR_IMPAIRED_TAG,
     REPAIR_SILENT_TAG,
-    name_in_use,
     repair_policy_of,
 )
 from functions.reconcile.cluster_snapshot import ClusterSnapshot
 from functions.settings import Settings
+from functions.stored_names import current_tags
 
 # Each check costs calls for one group, and all users of an account share AWS's rate limits.
 HOOKS_CHECKED_EVERY_MIN = 15
@@ -135,12 +135,13 @@ def tag_findings(
         if found:
             problems = [problem for problem, _ in found]
             commands = [command for _, command in found if command]
+            tags = current_tags(group.tags)
             # Only for kOps does `known` have tags that the group lacks.
-            is_undone = bool(earlier.keys() - group.tags.keys())
+            is_undone = bool(earlier.keys() - tags.keys())
             for_owner = ""
             if is_undone:
                 for_owner = (
-                    f"{cloud_labels({**earlier, **group.tags})}\nIf Regrow is only to observe "
+                    f"{cloud_labels({**earlier, **tags})}\nIf Regrow is only to observe "
                     f"the group, give {MODE_TAG} the value observe there."
                 )
             message = alert_texts.group_setup(
@@ -191,8 +192,8 @@ def _tag_problems(
         )
     if not settings.policy.acts_on(group):
         return
-    repair_tags = (name_in_use(tag, group) for tag in (REPAIR_SILENT_TAG, REPAIR_IMPAIRED_TAG))
-    missing = [tag for tag in repair_tags if tag not in group.tags]
+    tags = current_tags(group.tags)
+    missing = [tag for tag in (REPAIR_SILENT_TAG, REPAIR_IMPAIRED_TAG) if tag not in tags]
     if missing and MODE_TAG in group.tags and _is_from_install(group, settings):
         yield (
             f"Without {' and '.join(missing)}, Regrow's settings decide whether it reboots and "
@@ -282,6 +283,6 @@ def _put_hook(group: Group, name: str, *options: str) -> str:
 
 def _heal(group: Group) -> str:
     """Return `regrow heal`, with the options that the group has, because they would be lost."""
-    repairs = group.tags.get(name_in_use(REPAIR_SILENT_TAG, group), "none") != "none"
+    repairs = current_tags(group.tags).get(REPAIR_SILENT_TAG, "none") != "none"
     options = {"--repair": repairs, "--hold-launches": HOLD_LAUNCHES_TAG in group.tags}
     return command_line("regrow", "heal", group.name, *(name for name in options if options[name]))

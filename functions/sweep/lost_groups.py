@@ -23,6 +23,7 @@ from functions.domain.policy.policy import Mode
 from functions.domain.policy.stage_tags import tags_of, tags_to_heal
 from functions.reconcile.cluster_snapshot import ClusterSnapshot
 from functions.settings import Settings
+from functions.stored_names import current_tags
 
 # `regrow install` tags the groups only after it has deployed the functions.
 _INSTALLS_WITHIN = timedelta(minutes=10)
@@ -98,7 +99,7 @@ def _wanted_tags(
     instance: Instance, known: KnownGroup | None, settings: Settings
 ) -> dict[str, str]:
     """Return the tags that the instance's group should have, with those that show its owner."""
-    tags = instance.tags
+    tags = current_tags(instance.tags)
     if known:
         others = tags.keys() - own_tags(tags).keys()
         return {key: tags[key] for key in others} | dict(known.tags)

@@ -16,6 +16,7 @@ from typing import Any
 from functions import setting_defaults as rows
 from functions.domain.objects.printable import command_line
 from functions.domain.policy.policy import Mode, Protection
+from functions.stored_names import current_settings
 from regrow.aws import names
 from regrow.aws.kms_keys import recorded_key
 from regrow.aws.lookups import if_allowed
@@ -138,7 +139,7 @@ class PreviousDeployment:
 
     @property
     def version(self) -> str:
-        """The deployed version. It is empty if that version did not record itself."""
+        """The deployed version. It is empty without functions, or if they are wiped."""
         return self._variables.get(VERSION_VARIABLE, "")
 
     @property
@@ -184,7 +185,8 @@ class PreviousDeployment:
         """The settings that were chosen, as far as this version knows them."""
         if self.is_wiped:
             return dict(self._settings_of_stacks)
-        return {name: value for name, value in self._variables.items() if name in SETTINGS}
+        chosen = {name: value for name, value in self._variables.items() if name in SETTINGS}
+        return current_settings(chosen)
 
     @property
     def unknown_settings(self) -> list[str]:

@@ -11,6 +11,7 @@ from functions import setting_defaults as rows
 from functions.domain.objects.printable import quoted
 from functions.domain.policy.policy import Protection, RestoreMode
 from functions.settings import Settings
+from functions.stored_names import current_settings
 from regrow.aws.backups import key_alias
 from regrow.basics.errors import DeploymentError
 
@@ -87,8 +88,8 @@ def rights_parameters(settings: Mapping[str, str]) -> dict[str, str]:
 def read_settings(given: Iterable[str]) -> dict[str, str]:
     """Read texts such as `NAME=VALUE`, and check the values as the functions do.
 
-    Return the values by their names. Raises DeploymentError for a setting that is unknown, empty,
-    given twice or invalid.
+    Return the values by their current names. Raises DeploymentError for a setting that is unknown,
+    empty, given twice or invalid.
     """
     settings: dict[str, str] = {}
     for text in given:
@@ -106,4 +107,4 @@ def read_settings(given: Iterable[str]) -> dict[str, str]:
     _, wrong = Settings.of_choices(settings)
     if wrong:
         raise DeploymentError("; ".join(wrong))
-    return settings
+    return current_settings(settings)

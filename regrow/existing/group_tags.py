@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections.abc import Container, Iterable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from dataclasses import replace
 from datetime import timedelta
@@ -84,15 +84,34 @@ def tag_changes(group: Group, tags: Mapping[str, str], account: Account) -> Iter
         )
 
 
-def tag_deletions(group: Group, key: str, account: Account) -> Iterator[Change]:
-    """Yield what removes one tag from the group. Its machines keep theirs."""
-    if key in group.tags:
-        yield Change(
-            Action.UPDATE,
-            f"tags of {group.name}",
-            lambda _: account.client("autoscaling").delete_tags(Tags=[_of_group(group, key)]),
-            [f"tag {line}" for line in old_and_new({key: group.tags[key]}, {})],
-        )
+def tag_deletions(group: Group, key: str, account: Account) -> list[Change]:
+    """Return what removes one tag from the group. Its machines keep theirs."""
+    return obsolete_tag_deletions(group, group.tags.keys() - {key}, account)
+
+
+def tag_replacements(group: Group, tags: Mapping[str, str], account: Account) -> Iterator[Change]:
+    """Yield what leaves the group with exactly these tags. No default counts in between."""
+    differing = {key: value for key, value in tags.items() if group.tags.get(key) != value}
+    yield from tag_changes(group, differing, account)
+    yield from obsolete_tag_deletions(group, tags, account)
+
+
+def obsolete_tag_deletions(group: Group, kept: Container[str], account: Account) -> list[Change]:
+    """Return what removes the group's tags that are not `kept`, in one call.
+
+    One by one, an older name could count again, or a tag could look like the user's choice.
+    """
+    obsolete = {key: value for key, value in group.tags.items() if key not in kept}
+    if not obsolete:
+        return []
+    tags = [_of_group(group, key) for key in obsolete]
+    deletion = Change(
+        Action.UPDATE,
+        f"tags of {group.name}",
+        lambda _: account.client("autoscaling").delete_tags(Tags=tags),
+        [f"tag {line}" for line in old_and_new(obsolete, {})],
+    )
+    return [deletion]
 
 
 def set_tags(group: Group, tags: Mapping[str, str], ec2: Any, autoscaling: Any) -> Group:

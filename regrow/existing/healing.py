@@ -20,9 +20,10 @@ from functions.domain.objects.lifecycle_hooks import (
 )
 from functions.domain.objects.resources import MODE_TAG, SURVIVE_ZONES_TAG, Group, Role
 from functions.domain.policy.policy import Mode, Protection
-from functions.domain.policy.repair_policy import NEWER_TAGS, REPAIR_FLAPPING_TAG, repair_policy_of
+from functions.domain.policy.repair_policy import REPAIR_FLAPPING_TAG, repair_policy_of
 from functions.domain.policy.stage_tags import tags_to_heal
 from functions.settings import Settings
+from functions.stored_names import current_tags
 from regrow.asking import Confirmation, carry_out, if_it_fails
 from regrow.basics.advice import follow_up, in_code
 from regrow.basics.changes import Change, Plan
@@ -40,10 +41,10 @@ from regrow.existing.group_tags import (
     TERMINATE_HOOK,
     hook_changes,
     load_balancer_changes,
+    obsolete_tag_deletions,
     other_hook_notes,
     shift_changes,
     tag_changes,
-    tag_deletions,
 )
 from regrow.existing.owners import limits, stage_notes
 from regrow.existing.protecting import (
@@ -188,10 +189,10 @@ def _healing(
     ]
     reject_long_deadlines(cluster.name, cluster.previous.settings, account.session, new_hooks)
     tags = tags_to_heal(repair=repair, hold_launches=holds)
-    # Older functions know only the older names of these tags, and the newer names would win.
-    outdated = list(NEWER_TAGS.values())
     if (hold_launches or zones or flapping or mark_pods) and not repair:
-        tags, outdated = _without_repair_tags(tags, group), []
+        tags = _without_repair_tags(tags, replace(group, tags=current_tags(group.tags)))
+    kept = current_tags(group.tags)
+    tags = {key: kept[key] for key in kept.keys() - group.tags.keys()} | tags
     first_tags = tags
     if repair and new_hooks:
         first_tags = tags_to_heal(repair=False, hold_launches=holds)
@@ -200,12 +201,12 @@ def _healing(
     if flapping:
         tags = tags | {REPAIR_FLAPPING_TAG: "yes"}
     elif not (repair or hold_launches or zones or mark_pods):
-        outdated.append(REPAIR_FLAPPING_TAG)
+        kept.pop(REPAIR_FLAPPING_TAG, None)
     preparations = [
         *(shift_changes(group, autoscaling) if zones else ()),
         *load_balancer_changes(group, account),
     ]
-    deletions = [change for key in outdated for change in tag_deletions(group, key, account)]
+    deletions = obsolete_tag_deletions(group, kept | tags, account)
     start: list[Change] = []
     if _is_healed(group, cluster):
         options = [*tag_changes(group, tags, account), *deletions]
@@ -213,15 +214,14 @@ def _healing(
         first = list(tag_changes(group, first_tags, account))
         # If the group's tag already allows healing, the functions' mode alone starts it.
         if _mode_to_heal(cluster).acts_on(group):
-            preparations += [*first, *deletions]
+            preparations += first
         else:
-            preparations += deletions
             start = first
         later = {key: value for key, value in tags.items() if first_tags.get(key) != value}
         options = list(
             tag_changes(replace(group, tags={**group.tags, **first_tags}), later, account)
         )
-    kept = {key: value for key, value in group.tags.items() if key not in outdated}
+        options += deletions
     healed = replace(group, tags=kept | tags)
     if zones:
         healed = replace(healed, allows_zonal_shift=True, survives_zones=True)

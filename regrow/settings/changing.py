@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Mapping, Sequence
+from collections.abc import Sequence
 from dataclasses import replace
 from datetime import UTC, datetime
 
@@ -21,6 +21,7 @@ from functions.domain.policy.instance_profiles import SETTING_OF
 from functions.domain.policy.renewal_tags import WINDOW_TAG, read_renewal_tags, usual_spelling
 from functions.domain.policy.repair_policy import RepairPolicy, repair_policy_of
 from functions.settings import FREQUENT_SNAPSHOTS, SAVE_JOURNALS
+from functions.stored_names import current_tags, names_of
 from functions.sweep.group_setup import local_volumes_errors
 from regrow.basics.advice import in_code
 from regrow.basics.changes import Plan
@@ -36,10 +37,10 @@ from regrow.deploy.settings import (
     lacks_authorities,
     monitors_minimally,
 )
-from regrow.existing.group_tags import tag_changes, tag_deletions
+from regrow.existing.group_tags import tag_replacements
 from regrow.existing.owners import tag_notes
 from regrow.installation import Account
-from regrow.settings.listing import NO_ALARM, Kind, chosen, find, names_of, read_groups
+from regrow.settings.listing import NO_ALARM, Kind, chosen, find, read_groups
 
 _RESTORE = "REGROW_RESTORE"
 _OF_RESTORES = (_RESTORE, "REGROW_RESTORE_WAIT_S", "REGROW_REPLACE_BROKEN_AFTER_S")
@@ -76,7 +77,7 @@ def plan_change(
         if group is None:
             raise click.UsageError(f"{entry.name} is a tag of a group. Name one with --group.")
         (found,) = read_groups(previous, group)
-        return _tag_plan(entry, value, found, previous, account)
+        return _tag_plan(entry, value, found, account)
     tag = next((one for one in GROUP_TAGS if one.setting == entry.name), None)
     if group:
         advice = f"For one group, use the tag {tag.name}." if tag else "Leave out --group."
@@ -94,9 +95,8 @@ def plan_change(
             notes.append(f"{entry.name} has no alarm while {MONITORING} is minimal.")
     else:
         _refuse_without_effect(entry.name, value, previous)
-        changes = list(
-            settings_changes(previous, _written(entry, value, previous.settings, previous))
-        )
+        written = dict.fromkeys(names_of(entry.name)) | {entry.name: value}
+        changes = list(settings_changes(previous, written))
     if tag:
         notes += [
             f"{one.name} keeps its own value, because it has {tag.name}={own}."
@@ -114,28 +114,11 @@ def _summary(entry: Entry, value: str | None) -> str:
     return f"This {action}. All other values stay."
 
 
-def _written(
-    entry: Entry, value: str | None, present: Mapping[str, str], previous: PreviousDeployment
-) -> dict[str, str | None]:
-    """Return the value under one of its names, and None under the other.
-
-    The name in use stays. Functions that record no version know only the older name.
-    """
-    is_older_in_use = entry.older_name in present and entry.name not in present
-    name = entry.older_name if is_older_in_use or not previous.version else entry.name
-    return dict.fromkeys(names_of(entry)) | {name or entry.name: value}
-
-
 def _refuse_without_effect(name: str, value: str | None, previous: PreviousDeployment) -> None:
     if value is None or name not in _OF_RESTORES:
         return
     if previous.origin is not Origin.DEPLOY:
         raise click.ClickException(f"{name} is only for clusters that `regrow create` made.")
-    if not previous.version:
-        raise click.ClickException(
-            f"Regrow in {previous.cluster} is older than {name}. To update it: "
-            "regrow runbook upgrade"
-        )
     if name == _RESTORE and lacks_authorities({**previous.settings, name: value}):
         raise click.ClickException(
             f"{name}=snapshot needs the saved CAs; see back_up_authorities in the cluster file."
@@ -170,19 +153,13 @@ def _limit_fields(default: Limit, value: str) -> dict[str, float]:
     return fields
 
 
-def _tag_plan(
-    entry: Entry, value: str | None, group: Group, previous: PreviousDeployment, account: Account
-) -> Plan:
-    """The new tag comes before the deletion of its other name, so that no default ever counts."""
+def _tag_plan(entry: Entry, value: str | None, group: Group, account: Account) -> Plan:
     if value is not None and (errors := _tag_errors(entry.name, value, group)):
         raise click.ClickException("; ".join(errors))
-    written = _written(entry, value, group.tags, previous)
-    tags = {key: text for key, text in written.items() if text is not None}
-    changes = list(tag_changes(group, tags, account))
-    # The older name goes first, because it would count without the newer one.
-    for key in reversed(written):
-        if key not in tags:
-            changes += tag_deletions(group, key, account)
+    tags = current_tags(group.tags) | {entry.name: value}
+    wanted = {key: text for key, text in tags.items() if text is not None}
+    changes = list(tag_replacements(group, wanted, account))
+    written = dict.fromkeys(group.tags) | wanted
     notes = tag_notes(group, written) or [in_code("change the tag")]
     return Plan(changes, _summary(entry, value), notes if changes else ())
 

@@ -15,6 +15,7 @@ from functions.clients.autoscaling import AutoScalingClient
 from functions.domain.objects.printable import printable, quoted
 from functions.domain.objects.resources import Group
 from functions.domain.policy.condition_rules import RULE_TAG
+from functions.stored_names import name_in_use, names_of
 from regrow.deploy.monitoring.limits import read_limits
 from regrow.deploy.monitoring.template import with_alarms
 from regrow.deploy.previous import PreviousDeployment
@@ -53,7 +54,7 @@ def find(name: str) -> tuple[Kind, Entry]:
     """Return the entry of a name or an older name. Raises UsageError with similar names."""
     if entry := _condition_entry(name):
         return Kind.TAG, entry
-    known = {one: (kind, entry) for kind, entry in entries() for one in names_of(entry)}
+    known = {one: (kind, entry) for kind, entry in entries() for one in names_of(entry.name)}
     if name in known:
         return known[name]
     by_stem: dict[str, list[str]] = {}
@@ -66,13 +67,8 @@ def find(name: str) -> tuple[Kind, Entry]:
     raise click.UsageError(f"{quoted(name)} is no setting, limit or tag of a group. {advice}")
 
 
-def names_of(entry: Entry) -> list[str]:
-    """The first name that is set counts."""
-    return list(filter(None, (entry.name, entry.older_name)))
-
-
 def chosen(entry: Entry, values: Mapping[str, str]) -> str | None:
-    return next((values[name] for name in names_of(entry) if name in values), None)
+    return values.get(name_in_use(entry.name, values))
 
 
 def read_groups(previous: PreviousDeployment, name: str | None) -> Sequence[Group]:

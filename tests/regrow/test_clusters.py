@@ -145,11 +145,16 @@ def test_a_removal_says_if_no_such_functions_exist(account, name, is_missing):
 @pytest.mark.slow
 @pytest.mark.usefixtures("account")
 def test_the_plan_of_a_deployment_keeps_the_webhook_secret(tmp_path):
-    options = ["--setting", "REGROW_TELL=all", "--slack", "https://hooks.slack.com/services/HIDDEN"]
+    options = [
+        "--setting",
+        "REGROW_ALERT_LEVEL=all",
+        "--slack",
+        "https://hooks.slack.com/services/HIDDEN",
+    ]
     arguments = ["deploy", "prod", *options, "--alarm-email", "", "--build-dir", str(tmp_path)]
     result = CliRunner().invoke(main, [*arguments, "--dry-run", "--region", "us-east-1"])
     assert result.exit_code == 0, result.output
-    assert "REGROW_TELL: not set -> all" in result.stdout
+    assert "REGROW_ALERT_LEVEL: not set -> all" in result.stdout
     assert "create  alerts to Slack's incoming webhook" in result.stdout
     assert "account  123456789012\nregion   us-east-1\n" in result.stdout
     assert "HIDDEN" not in result.output

@@ -111,11 +111,14 @@ def test_the_module_observes_heals_installs_a_new_version_and_leaves_nothing(aws
     instructions = (tofu.folder / "regrow/README.md").read_text()
     (printed,) = re.findall(r'module "regrow".*?(?=```)', instructions, re.DOTALL)
     (tofu.folder / "main.tf").write_text(printed.replace("FOLDER", "./regrow"))
-    tofu.configure(SOURCE, bucket="code", settings={"REGROW_TELL": "all"})
+    tofu.configure(SOURCE, bucket="code", settings={"REGROW_ALERT_LEVEL": "all"})
     tofu.apply()
     assert ours(described(aws)) == tags_of("prod") | {"regrow:mode": "observe"}
     assert (modes(aws), hooks(aws)) == (["observe"], [])
-    assert (settings(aws, "REGROW_MODE"), settings(aws, "REGROW_TELL")) == ({"observe"}, {"all"})
+    assert (settings(aws, "REGROW_MODE"), settings(aws, "REGROW_ALERT_LEVEL")) == (
+        {"observe"},
+        {"all"},
+    )
 
     (marked,) = aws.machines.running()
     aws.client("ec2").terminate_instances(InstanceIds=[marked])
@@ -138,7 +141,10 @@ def test_the_module_observes_heals_installs_a_new_version_and_leaves_nothing(aws
     tofu.apply()
     digest = b64encode(sha256(code.read_bytes()).digest()).decode()
     assert [function["CodeSha256"] for function in functions(aws)] == [digest] * 8
-    assert (settings(aws, "REGROW_MODE"), settings(aws, "REGROW_TELL")) == ({"by-group"}, {None})
+    assert (settings(aws, "REGROW_MODE"), settings(aws, "REGROW_ALERT_LEVEL")) == (
+        {"by-group"},
+        {None},
+    )
     assert ours(described(aws)) == tags_of("prod") | tags_to_heal(repair=True, hold_launches=True)
     assert (modes(aws), hooks(aws)) == (["heal", "heal"], ["regrow-launch", "regrow-terminate"])
     stored = ssm.get_parameter(Name=TOKEN, WithDecryption=True)["Parameter"]

@@ -107,7 +107,7 @@ from functions.domain.policy.circuit_breaker import CircuitBreaker
 from functions.domain.policy.known_groups import KnownGroup, KnownGroups
 from functions.domain.policy.repair_policy import RepairRecord
 from functions.errors import ConflictError, RefusedError
-from functions.stored_names import history_entry
+from functions.stored_names import current_tags, history_entry
 
 HISTORY_KEPT = timedelta(days=30)
 OBSERVATIONS_KEPT = timedelta(days=90)
@@ -709,7 +709,9 @@ class StateStore(
     def known_groups(self) -> KnownGroups:
         item = self._table.get("said", "known-groups")
         return {
-            name: KnownGroup(one["tags"], one["lost_at"] and datetime.fromisoformat(one["lost_at"]))
+            name: KnownGroup(
+                current_tags(one["tags"]), one["lost_at"] and datetime.fromisoformat(one["lost_at"])
+            )
             for name, one in (json.loads(item["record"]) if item else {}).items()
         }
 

@@ -15,6 +15,7 @@ from enum import Enum
 from functions.domain.objects.lifecycle_hooks import LifecycleHook
 from functions.domain.objects.printable import command_line
 from functions.domain.objects.resources import PAUSE_TAG, SUSPENDED_BECAUSE_TAG, SUSPENDED_UNTIL_TAG
+from functions.stored_names import current_tags
 
 _KOPS_TAG = "kops.k8s.io/instancegroup"
 _CLUSTER_API_PREFIX = "sigs.k8s.io/cluster-api-provider-aws/cluster/"
@@ -46,8 +47,9 @@ def own_tags(tags: Mapping[str, str]) -> dict[str, str]:
 def cloud_labels(tags: Mapping[str, str]) -> str:
     """Return how to keep Regrow's tags on a group of kOps. `tags` are all that it should have."""
     edit = command_line("kops", "edit", "instancegroup", tags[_KOPS_TAG])
+    labels = own_tags(current_tags(tags))
     # A JSON string is valid YAML, and keeps `yes` and `no` from becoming booleans.
-    lines = [f"    {json.dumps(key)}: {json.dumps(value)}" for key, value in own_tags(tags).items()]
+    lines = [f"    {json.dumps(key)}: {json.dumps(value)}" for key, value in labels.items()]
     if not lines:
         return f"kOps restores the tags that it knows. Remove Regrow's from cloudLabels: {edit}"
     return "\n".join(

@@ -12,11 +12,8 @@ from datetime import datetime
 
 from functions.domain.objects.resources import MODE_TAG, Group
 from functions.domain.policy.group_owners import Owner, own_tags, owner_of
-from functions.domain.policy.repair_policy import (
-    REPAIR_IMPAIRED_TAG,
-    REPAIR_SILENT_TAG,
-    name_in_use,
-)
+from functions.domain.policy.repair_policy import REPAIR_IMPAIRED_TAG, REPAIR_SILENT_TAG
+from functions.stored_names import current_tags
 
 # A group without machines may be deleted, or only empty. The table keeps this many of them.
 _MAX_LOST = 50
@@ -50,10 +47,9 @@ def updated(
 
 def _tags(group: Group, before: KnownGroup | None) -> dict[str, str]:
     """Keep the earlier tags of healing if kOps has deleted them. No command would do that."""
-    tags = own_tags(group.tags)
+    tags = own_tags(current_tags(group.tags))
     if before is None or owner_of(group.tags) is not Owner.KOPS:
         return tags
     if MODE_TAG in before.tags and MODE_TAG not in tags:
         return {**before.tags, **tags}
-    lost = (tag for tag in _REPAIR_TAGS if name_in_use(tag, group) not in tags)
-    return {tag: before.tags[tag] for tag in lost if tag in before.tags} | tags
+    return {tag: before.tags[tag] for tag in _REPAIR_TAGS if tag in before.tags} | tags

@@ -16,6 +16,7 @@ from enum import Enum
 from functions import setting_defaults as rows
 from functions.domain.objects.resources import NEEDS_CONFIRMATION, Group, InstanceId
 from functions.setting_kinds import Kind
+from functions.stored_names import name_in_use
 
 # A silent Lease requests zone passes for five minutes, so this must be shorter.
 _USUAL_REBOOT = timedelta(minutes=3)
@@ -23,13 +24,8 @@ _USUAL_REBOOT = timedelta(minutes=3)
 IMPAIRED_AFTER_TAG = "regrow:impaired-after"
 SILENT_AFTER_TAG = "regrow:silent-after"
 # These tags of a group have repair steps, such as `restart=90 reboot=420 replace`.
-REPAIR_IMPAIRED_TAG = "regrow:ladder-impaired"
-REPAIR_SILENT_TAG = "regrow:ladder-silent"
-# These names come first. Commands write only the older ones, which every version can read.
-NEWER_TAGS = {
-    REPAIR_IMPAIRED_TAG: "regrow:repair-impaired",
-    REPAIR_SILENT_TAG: "regrow:repair-silent",
-}
+REPAIR_IMPAIRED_TAG = "regrow:repair-impaired"
+REPAIR_SILENT_TAG = "regrow:repair-silent"
 # This tag of a group is `yes` or `no`; see `fast_replace.py`.
 FAST_REPLACE_TAG = "regrow:fast-replace"
 # This tag of a group is `yes` or `no`; see `Flapping`.
@@ -337,11 +333,6 @@ def next_repair(
     return NextRepair(None, next_at)
 
 
-def name_in_use(tag: str, group: Group) -> str:
-    """Return the newer name of the tag if the group has it, else the older one."""
-    return NEWER_TAGS[tag] if NEWER_TAGS[tag] in group.tags else tag
-
-
 def repair_policy_of(group: Group | None, default: RepairPolicy) -> RepairPolicy:
     """Return how Regrow repairs the machines of a group. Tags of the group replace the settings.
 
@@ -356,8 +347,8 @@ def repair_policy_of(group: Group | None, default: RepairPolicy) -> RepairPolicy
     policy = RepairPolicy(
         impaired_after=tags.delay(IMPAIRED_AFTER_TAG, default.impaired_after),
         silent_after=tags.delay(SILENT_AFTER_TAG, default.silent_after),
-        impaired=tags.steps(name_in_use(REPAIR_IMPAIRED_TAG, group), default.impaired),
-        silent=tags.steps(name_in_use(REPAIR_SILENT_TAG, group), default.silent),
+        impaired=tags.steps(name_in_use(REPAIR_IMPAIRED_TAG, group.tags), default.impaired),
+        silent=tags.steps(name_in_use(REPAIR_SILENT_TAG, group.tags), default.silent),
         fast_replace=tags.switch(FAST_REPLACE_TAG, default=default.fast_replace),
         is_impaired_after_set=default.is_impaired_after_set or IMPAIRED_AFTER_TAG in group.tags,
         repairs_flapping=tags.switch(REPAIR_FLAPPING_TAG, default=default.repairs_flapping),

@@ -264,7 +264,7 @@ def heal_and_remove(drill: ExistingDrill) -> None:
     """
     install(drill)
     name = drill.cluster.name
-    drill.regrow("deploy", "--cluster", name, "--setting", "REGROW_TELL=all")
+    drill.regrow("deploy", "--cluster", name, "--setting", "REGROW_ALERT_LEVEL=all")
     drill.findings.append(_judge_settings(drill, "observe", "after the change of a setting"))
     drill.regrow("heal", plain.GROUP, "--yes")
     drill.findings.append(_judge_settings(drill, "by-group", "after `regrow heal`"))
@@ -316,7 +316,7 @@ def _judge_settings(drill: ExistingDrill, mode: str, when: str) -> Finding:
     functions = drill.cluster.client("lambda")
     configuration = functions.get_function_configuration(FunctionName=function)
     variables = configuration["Environment"]["Variables"]
-    seen = (variables.get("REGROW_MODE"), variables.get("REGROW_TELL"))
+    seen = (variables.get("REGROW_MODE"), variables.get("REGROW_ALERT_LEVEL"))
     promise = f"the settings are as chosen {when}"
     expected = (mode, "all")
     return Finding(promise, seen == expected, f"{seen}")

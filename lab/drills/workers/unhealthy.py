@@ -192,7 +192,7 @@ def cut_off_a_worker(drill: DrillContext) -> DrillResult:
 
     Regrow must take all three repair steps in their order: restart, reboot and replace.
     """
-    tags = {**SOON, "ladder-impaired": SHORT_PAUSES, "ladder-silent": SHORT_PAUSES}
+    tags = {**SOON, "repair-impaired": SHORT_PAUSES, "repair-silent": SHORT_PAUSES}
     return fail_a_worker(drill, network_fails, "the network of {} fails", tags, REPAIR_STEPS)
 
 

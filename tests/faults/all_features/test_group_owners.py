@@ -196,12 +196,21 @@ def test_lines_that_come_from_the_instances_enable_no_repair():
 def test_the_lines_bring_back_no_tag_that_the_user_has_deleted():
     world = owned(OF_KOPS | {"regrow:max-age": "7d"})
     sweep(world, 2, INSTALLED)
-    renamed = REPAIRED | {"regrow:repair-silent": "none"}
-    del renamed["regrow:ladder-silent"]
-    set_tags(world, OF_KOPS | renamed)
+    changed = REPAIRED | {"regrow:repair-silent": "none"}
+    set_tags(world, OF_KOPS | changed)
     sweep(world, 2, INSTALLED)
     set_tags(world, OF_KOPS)
-    assert printed_spec(*shown(world, INSTALLED)) == {"cloudLabels": renamed}
+    assert printed_spec(*shown(world, INSTALLED)) == {"cloudLabels": changed}
+
+
+def test_older_names_are_no_lost_tags_and_come_back_under_the_current_names():
+    older = {key.replace(":repair-", ":ladder-"): value for key, value in REPAIRED.items()}
+    world = owned(OF_KOPS)
+    set_tags(world, OF_KOPS | older)
+    sweep(world, 2, INSTALLED)
+    assert shown(world, INSTALLED) == []
+    set_tags(world, OF_KOPS)
+    assert printed_spec(*shown(world, INSTALLED)) == {"cloudLabels": REPAIRED}
 
 
 def test_control_planes_are_forgotten_when_their_protection_ends():

@@ -178,16 +178,16 @@ def test_a_machine_whose_own_etcd_or_api_server_is_dead_is_neither_rebooted_nor_
     ("dies", "returns"), [(etcd_dies, etcd_returns), (api_server_dies, api_server_returns)]
 )
 @pytest.mark.parametrize("minutes", [2, 5, 9, 30])
-@pytest.mark.parametrize("ladder", ["restart=90 reboot=180 replace", "reboot replace", "replace"])
+@pytest.mark.parametrize("sequence", ["restart=90 reboot=180 replace", "reboot replace", "replace"])
 def test_a_kubelet_gets_time_to_report_again_when_its_api_server_is_back(
-    ladder: str,
+    sequence: str,
     minutes: int,
     dies: Callable[[World], None],
     returns: Callable[[World], None],
 ) -> None:
     world = a_plane()
     ours = world.groups[CONTROL_PLANES]
-    world.groups[CONTROL_PLANES] = replace(ours, tags={REPAIR_SILENT_TAG: ladder})
+    world.groups[CONTROL_PLANES] = replace(ours, tags={REPAIR_SILENT_TAG: sequence})
     dies(world)
     run_for(world, minutes * MINUTE)
     world.silent[SECOND] = world.unserved[SECOND]

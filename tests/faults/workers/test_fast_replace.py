@@ -165,7 +165,7 @@ def test_auto_scaling_ends_the_instance_if_the_shutdown_cannot_be_skipped(method
 
 @pytest.mark.parametrize(("tags", "is_quick"), [(REPAIR, True), (BEFORE_UPGRADE, False)])
 def test_status_checks_are_read_often_only_if_allowed_and_only_for_minutes(tags, is_quick):
-    world, drive = started(tags=tags | {"regrow:ladder-silent": "none"})
+    world, drive = started(tags=tags | {"regrow:repair-silent": "none"})
 
     def reads_within(duration):
         before = len(world.calls)

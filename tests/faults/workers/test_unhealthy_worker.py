@@ -708,3 +708,12 @@ def test_two_passes_at_once_replace_no_more_machines_than_there_are_slots(number
     world.before = other_pass
     one_pass(world, ReconcileRequest(ONE, "it is silent"), one_at_a_time)
     assert [what for what, _ in world.effects] == ["replace"]
+
+
+@pytest.mark.parametrize(("steps", "taken"), [("none", []), ("replace", ["replace"])])
+def test_the_older_name_of_a_repair_tag_decides_about_the_repair(steps, taken) -> None:
+    world = a_cluster(3, volumes=False)
+    world.groups[WORKERS] = replace(world.groups[WORKERS], tags={"regrow:ladder-silent": steps})
+    world.silent[ONE] = world.now
+    run_for(world, 20 * MINUTE)
+    assert rungs(world) == taken

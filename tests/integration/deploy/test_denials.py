@@ -180,7 +180,7 @@ LIFE = {
     "heal_with_a_tag_for_repair": Step("heal web", [("regrow:repair-silent", "replace")]),
     "observe_again": Step("observe web"),
     "heal_a_group_that_has_its_tag": Step(
-        "heal web", [("regrow:mode", "heal"), ("regrow:ladder-silent", "replace")]
+        "heal web", [("regrow:mode", "heal"), ("regrow:repair-silent", "replace")]
     ),
     "secure_joins": Step("secure-joins web", template=SECURE_TEMPLATE),
     "undo_secure_joins": Step("secure-joins web --undo", template={}),

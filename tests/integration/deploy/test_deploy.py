@@ -199,13 +199,13 @@ def test_a_changed_setting_does_not_turn_observing_into_healing(site):
         "REGROW_API_SERVER": "https://api.example:6443",
         "REGROW_API_CA": "YQ==",
     }
-    site.deploy("watched", {**chosen, "REGROW_TELL": "all"})
+    site.deploy("watched", {**chosen, "REGROW_ALERT_LEVEL": "all"})
     options = ["--cluster", "watched", "--setting", "REGROW_JOIN_DEADLINE_S=60"]
     places = ["--project-dir", str(site.checkout), "--build-dir", str(site.build / "watched")]
     assert CliRunner().invoke(main, ["deploy", *options, *places]).exit_code == 0
     variables = functions_of(site, "watched")["remediate"]["Environment"]["Variables"]
     assert chosen.items() <= variables.items()
-    assert (variables["REGROW_JOIN_DEADLINE_S"], "REGROW_TELL" in variables) == ("60", False)
+    assert (variables["REGROW_JOIN_DEADLINE_S"], "REGROW_ALERT_LEVEL" in variables) == ("60", False)
 
     # The removal is refused, because the groups and the cluster would keep the changes of `regrow
     # install`.

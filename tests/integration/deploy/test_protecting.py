@@ -187,8 +187,8 @@ def test_the_choice_about_saved_authorities_stays_until_an_option_changes_it(use
     assert "ssm:PutParameter" in actions_of_the_machines()
     for line in ("protect", INSTALL):
         assert NOTHING in user.computer.plan(line)["plan"]
-    deploy = user.computer.plan(f"deploy -c {CLUSTER} --setting REGROW_TELL=all")["plan"]
-    assert "REGROW_TELL" in deploy
+    deploy = user.computer.plan(f"deploy -c {CLUSTER} --setting REGROW_ALERT_LEVEL=all")["plan"]
+    assert "REGROW_ALERT_LEVEL" in deploy
     assert "-> not set" not in deploy
     assert (
         "snapshots"

@@ -87,15 +87,14 @@ def test_the_plan_shows_how_a_window_was_read(user: User) -> None:
     assert "Sat Sun 22:00-04:00 UTC" in " ".join(user.computer.run(line).stdout.split())
 
 
-def test_older_functions_get_the_name_that_they_know(user: User) -> None:
-    version = variables(user)[0]["REGROW_VERSION"]
-    change_variables(user, REGROW_VERSION="")
-    user.computer.run("settings set REGROW_MAX_UNAVAILABLE_COUNT 2 --yes")
-    assert {one.get("REGROW_UNWELL_FLOOR") for one in variables(user)} == {"2"}
-    change_variables(user, REGROW_VERSION=version)
+def test_a_setting_with_an_older_name_is_shown_and_gets_its_current_name(user: User) -> None:
+    change_variables(user, REGROW_UNWELL_FLOOR="2")
     row = shown(user, "REGROW_UNWELL_FLOOR")["REGROW_MAX_UNAVAILABLE_COUNT"]
     assert (row["value"], row["is_set"]) == ("2", True)
-    assert user.computer.plan("settings set REGROW_MAX_UNAVAILABLE_COUNT 2")["changes"] == []
+    assert "REGROW_MAX_UNAVAILABLE_COUNT: not set -> 2" in user.computer.plan(INSTALL)["plan"]
+    user.computer.run("settings set REGROW_UNWELL_FLOOR 3 --yes")
+    for one in variables(user):
+        assert (one["REGROW_MAX_UNAVAILABLE_COUNT"], "REGROW_UNWELL_FLOOR" in one) == ("3", False)
 
 
 def test_a_created_cluster_may_restore_by_itself_only_with_what_it_has(user: User) -> None:
@@ -158,7 +157,9 @@ def test_a_tag_changes_alone_and_is_unset_under_both_names(user: User) -> None:
     before = user.world.group_tags()
     user.world.tag_group("regrow:ladder-silent", "none")
     plan = user.runs_as_planned("settings set regrow:repair-silent reboot=60 replace --group web")
-    assert "none -> reboot=60 replace" in plan
+    assert plan.index("repair-silent: not set -> reboot=60") < plan.index("none -> not set")
+    assert user.world.group_tags() == before | {"regrow:repair-silent": "reboot=60 replace"}
+    user.world.tag_group("regrow:ladder-silent", "none")
     overridden = user.computer.plan("settings set REGROW_REPAIR_SILENT none")["plan"]
     assert "web keeps its own value" in overridden
     user.world.tag_group("regrow:repair-silent", "restart")

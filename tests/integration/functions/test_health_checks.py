@@ -357,7 +357,7 @@ def test_a_groups_tags_suspensions_and_protection_are_shown(clients: Clients) ->
     )
     tag = {"ResourceId": WORKERS, "ResourceType": "auto-scaling-group", "PropagateAtLaunch": False}
     autoscaling.create_or_update_tags(
-        Tags=[tag | {"Key": "regrow:ladder-silent", "Value": "reboot=60 replace"}]
+        Tags=[tag | {"Key": "regrow:repair-silent", "Value": "reboot=60 replace"}]
     )
     (group,) = AutoScalingClient(autoscaling).groups(CLUSTER)
     assert group.suspended_processes == {"Terminate", "ReplaceUnhealthy"}
@@ -365,7 +365,7 @@ def test_a_groups_tags_suspensions_and_protection_are_shown(clients: Clients) ->
         one: True,
         two: False,
     }
-    assert group.tags["regrow:ladder-silent"] == "reboot=60 replace"
+    assert group.tags["regrow:repair-silent"] == "reboot=60 replace"
 
 
 DOUBTS = [

@@ -551,6 +551,11 @@ def test_the_known_groups_keep_their_tags_and_the_time_of_their_loss(table):
     assert table.known_groups() == groups
 
 
+def test_a_known_group_that_was_stored_with_an_older_tag_has_the_current_one(table):
+    table.save_known_groups({"a": KnownGroup({"regrow:ladder-silent": "none"})})
+    assert table.known_groups() == {"a": KnownGroup({"regrow:repair-silent": "none"})}
+
+
 def test_the_times_of_first_sightings_are_kept_for_a_while(table):
     times = {"a": NOW - timedelta(hours=1), "b": NOW}
     table.save_first_seen(times, now=NOW, within=timedelta(minutes=2))

@@ -52,6 +52,7 @@ from functions.errors import (
     ConflictError,
     RefusedError,
 )
+from functions.stored_names import current_tags
 from tests.model.fakes.service import FakeService
 
 CONTROL_PLANES_PLACE = -1
@@ -362,7 +363,8 @@ class FakeTable(FakeService):
 
     def known_groups(self):
         with self.call("known_groups") as world:
-            return world.known_groups
+            known = world.known_groups.items()
+            return {name: replace(one, tags=current_tags(one.tags)) for name, one in known}
 
     def save_known_groups(self, groups):
         with self.call("save_known_groups") as world:

@@ -134,11 +134,9 @@ def test_an_invalid_setting_is_refused_before_anything_is_deployed(
 
 @pytest.mark.parametrize("row", setting_defaults.ALL, ids=lambda row: row.name)
 def test_every_setting_is_one_that_the_functions_read(row):
-    for name in filter(None, (row.name, row.older_name)):
-        read = {
-            Settings.from_env(GIVEN | read_settings([f"{name}={one}"])) for one in row.kind.samples
-        }
-        assert read - {Settings.from_env(GIVEN)}, f"functions/settings.py does not use {name}"
+    name = row.name
+    read = {Settings.from_env(GIVEN | read_settings([f"{name}={one}"])) for one in row.kind.samples}
+    assert read - {Settings.from_env(GIVEN)}, f"functions/settings.py does not use {name}"
 
 
 def test_two_runs_at_once_are_refused(tmp_path: Path) -> None:

@@ -139,7 +139,7 @@ def test_a_label_without_quotes_stays_as_it_was_typed(saved, value):
         'tell."@" = "a"',
         'tell.slack = "$@"',
         'settings."@" = 1',
-        'settings.REGROW_TELL = "@"',
+        'settings.REGROW_ALERT_LEVEL = "@"',
         'limits."@" = 1',
         'limits.machine."@" = 1',
         'limits.machine.CpuUsedPercent = { above = "@", for_minutes = "@" }',

@@ -488,7 +488,7 @@ def of_group(**changes: Any) -> Group:
 
 
 @pytest.mark.parametrize(
-    ("ladder", "rebooted_s_ago", "counts"),
+    ("sequence", "rebooted_s_ago", "counts"),
     [
         ("restart=90 reboot=600 replace", 599, True),
         ("restart=90 reboot=600 replace", 600, False),
@@ -497,9 +497,9 @@ def of_group(**changes: Any) -> Group:
     ],
 )
 def test_another_machine_counts_as_down_for_the_wait_of_its_repair_step_or_five_minutes(
-    ladder: str, rebooted_s_ago: float, counts: bool
+    sequence: str, rebooted_s_ago: float, counts: bool
 ) -> None:
-    ours = of_group(tags={REPAIR_SILENT_TAG: ladder})
+    ours = of_group(tags={REPAIR_SILENT_TAG: sequence})
     others = ClusterHealth(repair_records=(tried(TWO, (RepairAction.REBOOT, rebooted_s_ago)),))
     refused = refusal(
         due(RepairAction.REPLACE, fleet=fleet(ours), cluster_health=others), max_in_flight=1

@@ -70,19 +70,19 @@ def test_a_missing_setting_is_named(name: str, value: str | None) -> None:
         ("REGROW_DRAIN_STUCK_S", "7200"),
         ("REGROW_DRAIN_BY_PRIORITY", "true"),
         ("REGROW_REBALANCE", "leave"),
-        ("REGROW_TELL", "nothing"),
+        ("REGROW_ALERT_LEVEL", "nothing"),
         ("REGROW_IMPAIRED_AFTER_S", "4"),
         ("REGROW_IMPAIRED_AFTER_S", "2 minutes"),
         ("REGROW_SILENT_AFTER_S", "86401"),
         ("REGROW_SILENT_AFTER_S", "-180"),
-        ("REGROW_LADDER_SILENT", "reboot restart"),
-        ("REGROW_LADDER_SILENT", "restart=4"),
-        ("REGROW_LADDER_SILENT", "none replace"),
-        ("REGROW_LADDER_IMPAIRED", "terminate"),
-        ("REGROW_UNWELL_PERCENT", "0"),
-        ("REGROW_UNWELL_PERCENT", "101"),
-        ("REGROW_UNWELL_PERCENT", "20%"),
-        ("REGROW_UNWELL_FLOOR", "-1"),
+        ("REGROW_REPAIR_SILENT", "reboot restart"),
+        ("REGROW_REPAIR_SILENT", "restart=4"),
+        ("REGROW_REPAIR_SILENT", "none replace"),
+        ("REGROW_REPAIR_IMPAIRED", "terminate"),
+        ("REGROW_MAX_UNAVAILABLE_PERCENT", "0"),
+        ("REGROW_MAX_UNAVAILABLE_PERCENT", "101"),
+        ("REGROW_MAX_UNAVAILABLE_PERCENT", "20%"),
+        ("REGROW_MAX_UNAVAILABLE_COUNT", "-1"),
         ("REGROW_REPLACED_AN_HOUR", "101"),
         ("REGROW_DRAIN_SELECTOR", "app"),
         ("REGROW_DRAIN_SELECTOR", "=web"),
@@ -210,10 +210,10 @@ def test_the_repair_of_unhealthy_machines_and_its_limits_can_be_set() -> None:
             "REGROW_IMPAIRED_AFTER_S": "60",
             "REGROW_SILENT_AFTER_S": "90",
             "REGROW_FAST_REPLACE": "yes",
-            "REGROW_LADDER_IMPAIRED": "reboot=120 replace",
-            "REGROW_LADDER_SILENT": " none ",
-            "REGROW_UNWELL_PERCENT": "29",
-            "REGROW_UNWELL_FLOOR": "0",
+            "REGROW_REPAIR_IMPAIRED": "reboot=120 replace",
+            "REGROW_REPAIR_SILENT": " none ",
+            "REGROW_MAX_UNAVAILABLE_PERCENT": "29",
+            "REGROW_MAX_UNAVAILABLE_COUNT": "0",
             "REGROW_REPLACED_AN_HOUR": "0",
         }
     )
@@ -234,7 +234,7 @@ def test_the_repair_of_unhealthy_machines_and_its_limits_can_be_set() -> None:
 @pytest.mark.parametrize("text", ["", "  "])
 def test_an_empty_repair_sequence_setting_means_the_default(text: str) -> None:
     settings = Settings.from_env(
-        REQUIRED_VARIABLES | {"REGROW_LADDER_SILENT": text, "REGROW_LADDER_IMPAIRED": text}
+        REQUIRED_VARIABLES | {"REGROW_REPAIR_SILENT": text, "REGROW_REPAIR_IMPAIRED": text}
     )
     assert settings.policy.repair == RepairPolicy()
 

@@ -155,12 +155,12 @@ def test_a_repair_sequence_without_a_replacement_ends_after_its_last_step() -> N
 
 
 WAITS = st.integers(5, 86_400).map(s)
-LADDERS = st.lists(st.sampled_from(ORDER), unique=True, max_size=3).flatmap(
+SEQUENCES = st.lists(st.sampled_from(ORDER), unique=True, max_size=3).flatmap(
     lambda rungs: st.tuples(
         *(st.builds(RepairStep, st.just(rung), WAITS) for rung in sorted(rungs, key=ORDER.index))
     )
 )
-REPAIRS = st.builds(RepairPolicy, WAITS, WAITS, LADDERS, LADDERS)
+REPAIRS = st.builds(RepairPolicy, WAITS, WAITS, SEQUENCES, SEQUENCES)
 
 
 @given(REPAIRS, st.lists(st.sampled_from(Symptom), min_size=1, max_size=12))
@@ -188,13 +188,13 @@ def test_repair_steps_come_in_order_and_on_time_and_only_the_last_is_repeated(
 
 
 @pytest.mark.slow
-@given(LADDERS)
-def test_a_repair_sequence_is_read_as_it_was_written(ladder: tuple[RepairStep, ...]) -> None:
+@given(SEQUENCES)
+def test_a_repair_sequence_is_read_as_it_was_written(sequence: tuple[RepairStep, ...]) -> None:
     text = (
-        " ".join(f"{one.action.value}={one.timeout.total_seconds():.0f}" for one in ladder)
+        " ".join(f"{one.action.value}={one.timeout.total_seconds():.0f}" for one in sequence)
         or "none"
     )
-    assert parse_repair_steps(text) == ladder
+    assert parse_repair_steps(text) == sequence
 
 
 def test_a_repair_step_without_a_number_waits_five_minutes() -> None:
@@ -205,7 +205,7 @@ def test_a_repair_step_without_a_number_waits_five_minutes() -> None:
     )
 
 
-UNREADABLE_LADDERS = [
+UNREADABLE_SEQUENCES = [
     "", " ", "nothing", "none none", "none restart", "reboot restart", "restart restart",
     "replace reboot",
     "restart=4", "restart=0", "restart=86401", "restart=999999", "restart=-90", "restart=9.5",
@@ -226,14 +226,14 @@ UNREADABLE_TIMES = [
 ]
 
 
-@pytest.mark.parametrize("text", UNREADABLE_LADDERS)
+@pytest.mark.parametrize("text", UNREADABLE_SEQUENCES)
 def test_an_invalid_repair_sequence_is_refused(text: str) -> None:
     assert parse_repair_steps(text) is None
 
 
 @pytest.mark.parametrize(
     ("tag", "text"),
-    [(tag, text) for tag in TAGS[2:] for text in UNREADABLE_LADDERS]
+    [(tag, text) for tag in TAGS[2:] for text in UNREADABLE_SEQUENCES]
     + [(tag, text) for tag in TAGS[:2] for text in UNREADABLE_TIMES],
 )
 def test_an_unreadable_tag_stops_repairs_and_is_reported_with_its_valid_values(
