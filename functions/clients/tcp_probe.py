@@ -1,10 +1,17 @@
-"""Find out which hosts answer a TCP connection. No data is sent."""
+"""Find out which hosts answer a TCP connection, without a line in the server's log.
+
+A kubelet logs each connection that it accepts and that ends without a TLS handshake. So the probe
+withholds the last ACK of the TCP handshake, and sends a reset instead, as HAProxy's TCP checks do.
+Linux delays that ACK for at most 200 ms. If the reset is later, the probe is still right.
+"""
 
 from __future__ import annotations
 
 import errno
 import selectors
 import socket
+import struct
+import sys
 import time
 from collections import deque
 from collections.abc import Collection
@@ -15,6 +22,9 @@ from functions.domain.machine.silent_hosts import PROBE_TIMEOUT_S, Probe
 
 # A Lambda function may have 1,024 open files, and the other passes of its batch need some too.
 AT_ONCE = 700
+# After so many new connections, the answers are read, so that their resets are in time.
+_IN_A_ROW = 50
+_RESET_ON_CLOSE = struct.pack("ii", 1, 0)
 _sockets = BoundedSemaphore(AT_ONCE)
 
 
@@ -43,7 +53,9 @@ def probe(
             return results
         stack.callback(end_all)
         while waiting or deadlines:
-            while waiting and _sockets.acquire(blocking=not deadlines):
+            left = _IN_A_ROW
+            while waiting and left and _sockets.acquire(blocking=not deadlines):
+                left -= 1
                 address = waiting.popleft()
                 begun = _connect(address, port)
                 if isinstance(begun, Probe):
@@ -54,7 +66,7 @@ def probe(
                     deadlines[begun] = (time.monotonic() + timeout_s, address)
             # A busy process may be late here. So an answer counts even after its deadline.
             now_s = time.monotonic()
-            first_s = next(iter(deadlines.values()))[0] if deadlines else now_s
+            first_s = next(iter(deadlines.values()))[0] if deadlines and left else now_s
             for key, _ in selector.select(max(0, first_s - now_s)):
                 end(key.data, _result(key.data.getsockopt(socket.SOL_SOCKET, socket.SO_ERROR)))
             for connection in [one for one, (end_s, _) in deadlines.items() if end_s <= now_s]:
@@ -68,6 +80,9 @@ def _connect(address: str, port: int) -> socket.socket | Probe:
             family = socket.AF_INET6 if ":" in address else socket.AF_INET
             connection = stack.enter_context(socket.socket(family))
             connection.setblocking(False)
+            connection.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, _RESET_ON_CLOSE)
+            if sys.platform == "linux":
+                connection.setsockopt(socket.IPPROTO_TCP, socket.TCP_QUICKACK, 0)
             error = connection.connect_ex((address, port))
         except OSError:
             return Probe.FAILED

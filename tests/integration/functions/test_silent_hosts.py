@@ -1,6 +1,7 @@
 """What the clients report about Leases, probes and the pods that may move."""
 
 import socket
+import sys
 from datetime import UTC, datetime, timedelta
 from hashlib import sha256
 
@@ -35,8 +36,20 @@ def test_a_program_that_hangs_answers_until_its_kernel_drops_packets():
     with socket.create_server((HERE, 0), backlog=0) as server:
         port = server.getsockname()[1]
         assert probe([HERE], port) == {HERE: Probe.ANSWERED}
-        # Nobody has accepted that connection, so the backlog is full now.
-        assert probe([HERE], port, timeout_s=0.3) == {HERE: Probe.SILENT}
+        # Nobody accepts this connection, so the backlog is full.
+        with socket.create_connection((HERE, port)):
+            assert probe([HERE], port, timeout_s=0.3) == {HERE: Probe.SILENT}
+
+
+@pytest.mark.skipif(sys.platform != "linux", reason="Lambda's kernel delays the ACK")
+def test_a_server_never_gets_the_connection_of_a_probe():
+    with socket.create_server((HERE, 0)) as server:
+        port = server.getsockname()[1]
+        assert probe([HERE], port) == {HERE: Probe.ANSWERED}
+        with socket.create_connection((HERE, port)) as client:
+            first, peer = server.accept()
+            first.close()
+            assert peer == client.getsockname()
 
 
 def test_more_hosts_than_open_files_are_probed_in_turn():
