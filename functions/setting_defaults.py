@@ -69,14 +69,14 @@ CONTROL_PLANES = _row("REGROW_CONTROL_PLANES", one_of("off", "save", "heal"), "o
     "control planes that join by your script: off, save or heal")
 SNAPSHOT_EVERY = _row("REGROW_SNAPSHOT_EVERY_S", seconds(1800, 86_400), "3600",
     "how often Regrow takes a snapshot of etcd")
-FREQUENT_SNAPSHOT = _row("REGROW_FREQUENT_SNAPSHOT_S", seconds(60, 1800), "",
-    "how often the control planes take one in between")
-RESTORE_WAIT = _row("REGROW_RESTORE_WAIT_S", seconds(10, 3600), "120",
-    "the wait before an automatic restore")
-RESTORE = _row("REGROW_RESTORE", one_of("ask", "survivor", "snapshot"), "ask",
-    "what Regrow restores by itself: ask, survivor or snapshot")
-REHEARSE = _row("REGROW_REHEARSE", kinds.YES_OR_NO, "no",
-    "yes rehearses a restore each day, beside the serving etcd")
+FREQUENT_SNAPSHOT = _row("REGROW_FREQUENT_SNAPSHOT_S", kinds.seconds_or_none(60, 1800), "60",
+    "how often created control planes take one in between, or none")
+RESTORE_WAIT = _row("REGROW_RESTORE_WAIT_S", seconds(10, 3600), "10",
+    "the wait before an automatic restore that loses little")
+RESTORE = _row("REGROW_RESTORE", one_of("ask", "survivor", "snapshot"), "survivor",
+    "automatic restores in a created cluster: ask, survivor, snapshot")
+REHEARSE = _row("REGROW_REHEARSE", kinds.YES_OR_NO, "",
+    "rehearse a restore each day; without it, if healed and CAs saved")
 BACK_UP_AUTHORITIES = _row("REGROW_BACK_UP_AUTHORITIES", kinds.YES_OR_NO, "yes",
     "no records that you chose not to save the certificate authorities")
 AUTHORITIES_KEY = _row("REGROW_AUTHORITIES_KEY", kinds.KMS_KEY, "",
@@ -84,7 +84,7 @@ AUTHORITIES_KEY = _row("REGROW_AUTHORITIES_KEY", kinds.KMS_KEY, "",
 REPLACE_BROKEN_AFTER = _row("REGROW_REPLACE_BROKEN_AFTER_S", seconds(30, 43_200), "900",
     "the wait before a broken control plane is replaced")
 RENEW_CERTIFICATES = _row("REGROW_RENEW_CERTIFICATES", kinds.YES_OR_NO, "",
-    "yes or no; without it, only in created clusters")
+    "yes or no; without it, on healed control planes with CA keys")
 DEFRAGMENT = _row("REGROW_DEFRAGMENT", kinds.YES_OR_NO, "",
     "free space in etcd: yes or no; without it, in created clusters")
 JOIN_DEADLINE = _row("REGROW_JOIN_DEADLINE_S", seconds(30, 7200), "480",
@@ -96,7 +96,7 @@ WORKER_PROFILES = _row("REGROW_WORKER_PROFILES", kinds.PROFILES, "",
 ENFORCE_PROFILES = _row("REGROW_ENFORCE_PROFILES",
     one_of("off", "control-planes", "workers", "all"), "all",
     "refuse other profiles: off, control-planes, workers or all")
-RENEW_DRAIN_FIRST = _row("REGROW_RENEW_DRAIN_FIRST", kinds.YES_OR_NO, "no",
+RENEW_DRAIN_FIRST = _row("REGROW_RENEW_DRAIN_FIRST", kinds.YES_OR_NO, "yes",
     "yes lets a renewal drain a worker whose PDB allows no eviction")
 RENEW_SETTLE = _row("REGROW_RENEW_SETTLE_S", seconds(0, 3600), "300",
     "how long a new control plane serves before the next renewal")
@@ -122,10 +122,10 @@ DRAIN_STUCK = _row("REGROW_DRAIN_STUCK_S", number(1, _MAX_HOOK_S), "",
     "the longest wait for a pod after its grace period")
 REBALANCE = _row("REGROW_REBALANCE", one_of("ignore", "cordon", "drain"), "cordon",
     "after a rebalance recommendation: ignore, cordon or drain")
-MARK_PODS = _row("REGROW_MARK_PODS", kinds.YES_OR_NO, "no",
+MARK_PODS = _row("REGROW_MARK_PODS", kinds.YES_OR_NO, "yes",
     "yes marks the pods of a silent host as not Ready within seconds")
-SAVE_JOURNALS = _row("REGROW_SAVE_JOURNALS", kinds.YES_OR_NO, "no",
-    "yes saves a machine's journals before a repair, as evidence")
+SAVE_JOURNALS = _row("REGROW_SAVE_JOURNALS", kinds.YES_OR_NO, "yes",
+    "yes saves a created machine's journals before a repair")
 MOVE_PODS = _row("REGROW_MOVE_PODS", kinds.YES_OR_NO, "yes",
     "whether Regrow moves stateless pods off silent hosts")
 IMPAIRED_AFTER = _row("REGROW_IMPAIRED_AFTER_S", seconds(5, 86_400), "120",
@@ -137,9 +137,9 @@ REPAIR_IMPAIRED = _row("REGROW_REPAIR_IMPAIRED", kinds.REPAIR_STEPS, "replace",
 # The reboot gets a long wait, because EC2 forces it on a hanging machine only after minutes.
 REPAIR_SILENT = _row("REGROW_REPAIR_SILENT", kinds.REPAIR_STEPS, "restart=90 reboot=420 replace",
     "the repair steps if a kubelet is silent")
-FAST_REPLACE = _row("REGROW_FAST_REPLACE", kinds.YES_OR_NO, "no",
+FAST_REPLACE = _row("REGROW_FAST_REPLACE", kinds.YES_OR_NO, "yes",
     "yes replaces a dead host at once, and skips its shutdown")
-REPAIR_FLAPPING = _row("REGROW_REPAIR_FLAPPING", kinds.YES_OR_NO, "no",
+REPAIR_FLAPPING = _row("REGROW_REPAIR_FLAPPING", kinds.YES_OR_NO, "yes",
     "yes also repairs a worker that fails briefly but often")
 MAX_UNAVAILABLE_PERCENT = _row("REGROW_MAX_UNAVAILABLE_PERCENT", number(1, 100), "20",
     "the share of a group that may be unavailable")

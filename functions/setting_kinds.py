@@ -40,6 +40,16 @@ def seconds(lowest: int, highest: int) -> Kind[timedelta]:
     return _whole(lambda count: timedelta(seconds=count), lowest, highest)
 
 
+def seconds_or_none(lowest: int, highest: int) -> Kind[timedelta]:
+    """Like `seconds`, but `none` is valid too, and gives no time at all."""
+    kind = seconds(lowest, highest)
+    return Kind(
+        lambda text: timedelta(0) if text == "none" else kind.parse(text),
+        f"{kind.rule}, or none",
+        (*kind.samples, "none"),
+    )
+
+
 def _whole(convert: Callable[[int], Value], lowest: int, highest: int) -> Kind[Value]:
     def parse(text: str) -> Value | None:
         is_valid = re.fullmatch("[0-9]{1,9}", text) and lowest <= int(text) <= highest

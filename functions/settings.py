@@ -176,12 +176,20 @@ class Settings:
         """Read every variable. The result is only valid if `reader.errors` stays empty."""
         max_in_flight = reader.chosen(rows.MAX_IN_FLIGHT)
         api_server = reader.text(rows.API_SERVER)
-        restore = RestoreMode(reader.read(rows.RESTORE))
         protection = Protection(reader.read(rows.CONTROL_PLANES))
-        if protection is not Protection.OFF:
+        is_protected = protection is not Protection.OFF
+        is_created = not (api_server or is_protected)
+        restore = RestoreMode(reader.read(rows.RESTORE))
+        if is_protected or not (is_created or reader.is_set(rows.RESTORE)):
             # Regrow restores such clusters only when the operator asks.
             restore = RestoreMode.ASK
-        renews = _allows_upkeep(reader.chosen(rows.RENEW_CERTIFICATES), protection)
+        renews = reader.chosen(rows.RENEW_CERTIFICATES)
+        authorities_key = reader.text(rows.AUTHORITIES_KEY)
+        rehearses = reader.chosen(rows.REHEARSE)
+        if rehearses is None:
+            rehearses = bool(authorities_key) and (is_created or protection is Protection.HEAL)
+        saves_journals = _if_created(rows.SAVE_JOURNALS, reader, is_created=is_created)
+        frequent_every = _if_created(rows.FREQUENT_SNAPSHOT, reader, is_created=is_created)
         broken_wait = reader.read(rows.REPLACE_BROKEN_AFTER)
         return cls(
             cluster=reader.required(
@@ -210,12 +218,12 @@ class Settings:
                 "REGROW_SNAPSHOT_BUCKET", "the bucket for snapshots of etcd"
             ),
             snapshot_every=reader.read(rows.SNAPSHOT_EVERY),
-            authorities_key=reader.text(rows.AUTHORITIES_KEY),
+            authorities_key=authorities_key,
             wants_authorities=reader.read(rows.BACK_UP_AUTHORITIES),
             broken_wait=broken_wait,
             version=reader.deployed("REGROW_VERSION"),
             alert_level=AlertLevel(reader.read(rows.ALERT_LEVEL)),
-            saves_journals=_saves_journals(reader),
+            saves_journals=bool(saves_journals),
             issuer_bucket=reader.deployed("REGROW_ISSUER_BUCKET"),
             secrets_key=reader.deployed("REGROW_SECRETS_KEY"),
             monitors_minimally=reader.read(rows.MONITORING) == "minimal",
@@ -238,10 +246,11 @@ class Settings:
                 limits_cleanups=max_in_flight is not None,
                 restore=restore,
                 restore_wait=reader.read(rows.RESTORE_WAIT),
-                frequent_snapshot_every=_frequent_snapshot_every(reader),
-                renews_certificates=renews,
-                defragments=_allows_upkeep(reader.chosen(rows.DEFRAGMENT), protection),
-                rehearses=reader.read(rows.REHEARSE),
+                frequent_snapshot_every=frequent_every,
+                renews_certificates=renews is not False,
+                renews_cautiously=is_protected and renews is None,
+                defragments=_defragments(reader.chosen(rows.DEFRAGMENT), protection),
+                rehearses=rehearses,
                 protection=protection,
                 api_urls=tuple(filter(None, (reader.text(rows.JOIN_SERVER), api_server))),
                 replaces_broken_after=None if restore is RestoreMode.ASK else broken_wait,
@@ -254,28 +263,19 @@ class Settings:
         )
 
 
-def _allows_upkeep(chosen: bool | None, protection: Protection) -> bool:
-    # Regrow restarts nothing on other people's control planes unless they allow it.
+def _defragments(chosen: bool | None, protection: Protection) -> bool:
+    # Regrow compacts nobody else's etcd unless they allow it.
     return protection is Protection.OFF if chosen is None else chosen
 
 
-def _frequent_snapshot_every(reader: _Reader) -> timedelta | None:
-    every = reader.chosen(rows.FREQUENT_SNAPSHOT)
-    if every:
-        _require_created_cluster(FREQUENT_SNAPSHOTS, reader)
-    return every
-
-
-def _saves_journals(reader: _Reader) -> bool:
-    is_on = reader.read(rows.SAVE_JOURNALS)
-    if is_on:
-        _require_created_cluster(SAVE_JOURNALS, reader)
-    return is_on
-
-
-def _require_created_cluster(name: str, reader: _Reader) -> None:
-    if reader.is_set(rows.API_SERVER):
-        reader.errors.append(f"{name} works only in a cluster from `regrow create`")
+def _if_created(row: Setting[Value], reader: _Reader, *, is_created: bool) -> Value | None:
+    """Read a setting that needs the machines of `regrow create`. Return None if it is off."""
+    chosen = reader.chosen(row)
+    if chosen is None:
+        return row.default if is_created else None
+    if chosen and reader.is_set(rows.API_SERVER):
+        reader.errors.append(f"{row.name} works only in a cluster from `regrow create`")
+    return chosen or None
 
 
 def _repair_policy(reader: _Reader) -> RepairPolicy:

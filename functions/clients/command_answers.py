@@ -132,6 +132,7 @@ def read_report(answer: Answer) -> Report:
         authority=_certificate(answer.get("authority")),
         kubelet=_certificate(answer.get("kubelet")),
         database=database,
+        has_ca_keys=answer.get("has_ca_keys") is True,
         ended={
             Task(_text(one, "task")): Outcome(_time(one, "ended_at"), _reason(one, "error"))
             for one in map(_object, _list(answer, "ended"))

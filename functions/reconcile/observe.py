@@ -142,8 +142,8 @@ def _add_conditions(facts: Facts, ports: Ports) -> Facts:
     node, membership = facts.node, facts.membership
     if not isinstance(node, Node) or not membership or not membership[1].in_service:
         return facts
-    tags = membership[0].tags
-    if _has_ended(facts) or not any(may_have_rule(one, tags) for one in NEEDS_CONFIRMATION):
+    group = membership[0]
+    if _has_ended(facts) or not any(may_have_rule(one, group) for one in NEEDS_CONFIRMATION):
         return facts
     record = read_or_unknown(ports.store.condition_record)
     if isinstance(record, Unknown):

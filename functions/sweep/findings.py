@@ -169,7 +169,7 @@ def _conditions(cluster: ClusterSnapshot, settings: Settings, now: datetime) -> 
 def _is_repaired(machine: InstanceId, condition: Condition, cluster: ClusterSnapshot) -> bool:
     """Return whether the condition makes the machine unhealthy, so that its pass deals with it."""
     return any(
-        rule_for(condition, group.tags) is not None
+        rule_for(condition, group) is not None
         and (
             machine in cluster.unhealthy
             or any(one.id == machine and one.terminating for one in group.members)
@@ -206,7 +206,10 @@ def _flapping_remedy(machine: InstanceId, cluster: ClusterSnapshot, settings: Se
     group = next((one for one in cluster.groups if one.name == cluster.group_of.get(machine)), None)
     if group and group.role is Role.CONTROL_PLANE:
         return "Regrow only reports this, because it is a control plane."
-    if repair_policy_of(group, settings.policy.repair).repairs_flapping:
+    repair = repair_policy_of(group, settings.policy.repair)
+    if not repair.silent:
+        return "Regrow only reports this, because repair is off there."
+    if repair.repairs_flapping:
         return "If that goes on and its status checks pass, Regrow takes any repair step left."
     switch = f"the group's tag {REPAIR_FLAPPING_TAG}" if group else "REGROW_REPAIR_FLAPPING"
     return f"Regrow only reports this, unless you set {switch} to yes."

@@ -36,8 +36,7 @@ from functions.domain.policy.known_groups import KnownGroups
 from functions.domain.policy.policy import Mode
 from functions.domain.policy.renewal_tags import read_renewal_tags
 from functions.domain.policy.repair_policy import (
-    REPAIR_IMPAIRED_TAG,
-    REPAIR_SILENT_TAG,
+    REPAIR_TAGS,
     repair_policy_of,
 )
 from functions.reconcile.cluster_snapshot import ClusterSnapshot
@@ -193,12 +192,13 @@ def _tag_problems(
     if not settings.policy.acts_on(group):
         return
     tags = current_tags(group.tags)
-    missing = [tag for tag in (REPAIR_SILENT_TAG, REPAIR_IMPAIRED_TAG) if tag not in tags]
+    missing = [tag for tag in REPAIR_TAGS if tag not in tags]
     if missing and MODE_TAG in group.tags and _is_from_install(group, settings):
+        repairs = any(tags.get(tag, "none") != "none" for tag in REPAIR_TAGS)
         yield (
             f"Without {' and '.join(missing)}, Regrow's settings decide whether it reboots and "
-            "replaces unhealthy machines. By default it does. To keep that, add --repair below.",
-            _heal(group),
+            "replaces unhealthy machines. By default it does. Choose with --repair or --no-repair.",
+            _heal(group, "--repair" if repairs else "--no-repair"),
         )
     if settings.eks_cluster and JOINS_TAG not in group.tags:
         yield (
@@ -281,8 +281,5 @@ def _put_hook(group: Group, name: str, *options: str) -> str:
     )
 
 
-def _heal(group: Group) -> str:
-    """Return `regrow heal`, with the options that the group has, because they would be lost."""
-    repairs = current_tags(group.tags).get(REPAIR_SILENT_TAG, "none") != "none"
-    options = {"--repair": repairs, "--hold-launches": HOLD_LAUNCHES_TAG in group.tags}
-    return command_line("regrow", "heal", group.name, *(name for name in options if options[name]))
+def _heal(group: Group, *options: str) -> str:
+    return command_line("regrow", "heal", group.name, *options)

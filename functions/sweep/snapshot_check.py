@@ -75,7 +75,8 @@ def check_frequent_snapshots(
 ) -> None:
     """The schedule expires, so a cluster without the setting needs no call to end it."""
     every = settings.policy.frequent_snapshot_every
-    if every is None or not settings.policy.heals_control_planes(cluster.groups):
+    has_group = any(group.role is Role.CONTROL_PLANE for group in cluster.groups)
+    if every is None or not (has_group and settings.policy.heals_control_planes(cluster.groups)):
         return
     ports.store.schedule_snapshots(every, settings.snapshot_bucket, until=now + _SCHEDULED_FOR)
     newest = ports.store.frequent_snapshots(until=now, count=1)

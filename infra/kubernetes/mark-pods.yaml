@@ -1,4 +1,4 @@
-# With REGROW_MARK_PODS=yes, the function `remediate` marks the pods of a silent host as not Ready.
+# Unless REGROW_MARK_PODS is no, `remediate` marks the pods of a silent host as not Ready.
 #
 # The right to change a pod's status could also redirect its traffic, or change its labels. So this
 # policy comes first, and allows only two changes: a mark, and the removal of Regrow's own mark.

@@ -23,8 +23,9 @@ from lab.drills.drains.spot import advise_to_leave, lose_a_spot_worker
 from lab.drills.drains.spot_storm import interrupt_many
 from lab.drills.helpers.restore_setup import (
     AS_INIT,
-    JOURNALS,
-    SHORT_WAIT,
+    ASK,
+    HOURLY,
+    LONG_WAIT,
     SNAPSHOT,
     SURVIVOR,
     with_lines,
@@ -362,7 +363,6 @@ _ALL = (
         "a worker fails with a known line in its journal, and then the host of another one dies",
         "the alert names the cause, the command and the page show the line, and no repair is late",
         fail_two_workers,
-        with_lines(JOURNALS),
     ),
     Kind(
         "storm",
@@ -544,6 +544,7 @@ _ALL = (
         "two of three control planes are killed at once, and Regrow may not restore by itself",
         "Regrow changes nothing and sends one alert, until `regrow restore` restores etcd",
         lose_the_quorum,
+        with_lines(*ASK),
         control_planes=3,
         workers=1,
     ),
@@ -572,7 +573,7 @@ _ALL = (
         "Regrow restores the newest snapshot on a new machine, and only the writes after the "
         "reported revision are lost",
         automatic_restore.lose_all,
-        with_lines(*SNAPSHOT),
+        with_lines(*SNAPSHOT, LONG_WAIT),
         alerts=("etcd-quorum-lost", "restore-planned", "restore-finished"),
         control_planes=3,
         workers=1,
@@ -583,7 +584,7 @@ _ALL = (
         "all control planes are killed after etcd has raised NOSPACE",
         "Regrow restores the snapshot of that time, and the API accepts writes",
         bad_snapshots.lose_all_while_full,
-        with_lines(*SNAPSHOT, SHORT_WAIT),
+        with_lines(*SNAPSHOT),
         workers=1,
     ),
     Kind(
@@ -591,7 +592,7 @@ _ALL = (
         "all control planes are killed, and the newest snapshot is damaged",
         "Regrow waits for the operator, and `regrow restore` takes the snapshot before it",
         bad_snapshots.lose_all_with_a_damaged_snapshot,
-        with_lines(*SNAPSHOT, SHORT_WAIT),
+        with_lines(*SNAPSHOT),
         workers=1,
     ),
     Kind(
@@ -599,7 +600,7 @@ _ALL = (
         "all control planes are killed, and Regrow's table is empty",
         "Regrow waits for the operator, and `regrow restore` takes the bucket's newest snapshot",
         bad_snapshots.lose_all_with_a_new_table,
-        with_lines(*SNAPSHOT, SHORT_WAIT),
+        with_lines(*SNAPSHOT),
         workers=1,
     ),
     Kind(
@@ -607,7 +608,7 @@ _ALL = (
         "a restore is rehearsed on a good cluster, and then with each of five faults",
         "each fault gets an alert that names it, etcd serves on, and no copy and no access is left",
         rehearse,
-        with_lines(*SNAPSHOT, 'settings.REGROW_REHEARSE = "yes"'),
+        with_lines(*AS_INIT, HOURLY),
         workers=1,
     ),
     Kind(
@@ -625,6 +626,7 @@ _ALL = (
         "the run-book's commands restore etcd from a survivor and from a snapshot, and Regrow then "
         "completes the cluster",
         restore_by_hand,
+        with_lines(*ASK),
         control_planes=3,
         workers=1,
         ends_world=True,

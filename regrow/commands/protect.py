@@ -19,7 +19,7 @@ from regrow.installation import Target
     "--rehearse/--no-rehearse",
     default=None,
     help="Also restore a snapshot each day, in a scratch folder of one control plane. Default: as "
-    "before, and at first no.",
+    "before. Without a choice, healed control planes do so if the CAs are saved.",
 )
 @click.option("--undo", is_flag=True, help="Stop, and remove all of it but the backups.")
 @ask_first

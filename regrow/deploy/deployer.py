@@ -14,7 +14,7 @@ from botocore.exceptions import ClientError
 
 from functions.clients.autoscaling import AutoScalingClient
 from functions.domain.objects.printable import command_line
-from functions.settings import Settings
+from functions.settings import FREQUENT_SNAPSHOTS, SAVE_JOURNALS, Settings
 from regrow.aws import names
 from regrow.aws.account_rules import AccountRules
 from regrow.aws.az_rebalance import rebalancing_changes
@@ -41,6 +41,7 @@ from regrow.deploy.configuring import (
 )
 from regrow.deploy.control_plane_stacks import upkeep_template
 from regrow.deploy.forgotten_work import forgotten_work
+from regrow.deploy.frequent_snapshots import given_subnets, where_affordable
 from regrow.deploy.function_configuration import Configuration
 from regrow.deploy.function_extras import extra_changes
 from regrow.deploy.hook_timeouts import reject_long_deadlines
@@ -76,7 +77,7 @@ from regrow.deploy.webhook import release_from_stack, webhook_changes
 from regrow.deploy.zone_rights import zone_rights_changes
 
 COST = (
-    "For 100 machines, Regrow costs about 11 USD a month, or about 25 USD with its agents on the "
+    "For 100 machines, Regrow costs about 15 USD a month, or about 24 USD with its agents on the "
     "machines. The setting REGROW_MONITORING=minimal lowers that."
 )
 """docs/calls.md has the method."""
@@ -140,9 +141,14 @@ class Deployer:
         self._chosen = other_settings(previous) if choices.settings is None else choices.settings
         self._backups = choices.backups and Backups(previous, self._chosen, choices.backups)
         settings = self._backups.settings if self._backups else self._chosen
-        self._profile_notes: list[str] = []
+        self._setting_notes: list[str] = []
+        if self._backups and not {API_SERVER, FREQUENT_SNAPSHOTS} & settings.keys():
+            # `regrow create` passes no `backups`, and has checked the subnets of its file.
+            subnets = given_subnets(previous.cluster, self._session.client("cloudformation"))
+            ec2 = self._session.client("ec2")
+            settings = where_affordable(settings, subnets, ec2, self._setting_notes.append)
         self._settings = with_profiles(
-            previous, settings, self._profile_notes.append, choices.ready
+            previous, settings, self._setting_notes.append, choices.ready
         )
         self._limits = previous.limits if choices.limits is None else choices.limits
         self._most_memory_mib = previous.most_memory_mib
@@ -159,7 +165,7 @@ class Deployer:
     def checks(self) -> list[Change]:
         """Return the check of the caller's permissions. It must precede all other changes."""
         needs = [*self._secrets_key.needs(), *self._token_readers.needs()]
-        needs += new_default_needs(self._previous)
+        needs += new_default_needs(self._previous, self._settings)
         needs += self._backups.needs() if self._backups else ()
         return list(permission_checks(needs, self._session))
 
@@ -312,7 +318,10 @@ class Deployer:
         cluster = self._previous.cluster
         settings, _ = Settings.of_choices(self._settings)
         name = names.stack(cluster, "upkeep")
-        template = upkeep_template(cluster, saves_journals=settings.saves_journals)
+        # The permission to store journals goes to the machines' roles, which that stack creates.
+        has_roles = standing(names.stack(cluster, "cluster"), formation) is not None
+        saves = settings.saves_journals and (has_roles or SAVE_JOURNALS in self._settings)
+        template = upkeep_template(cluster, saves_journals=saves)
         stack = standing(name, formation)
         return stack_changes(name, stack, template, {}, formation, self._rules.tags)
 
@@ -400,10 +409,10 @@ class Deployer:
 
     def _notes(self) -> Iterator[str]:
         previous = self._previous
-        yield from new_default_notes(previous, self._chosen)
+        yield from new_default_notes(previous, self._settings)
         yield from self._backups.notes() if self._backups else ()
         yield from previous.mending_notes()
-        yield from self._profile_notes
+        yield from self._setting_notes
         yield from self._secrets_key.notes()
         if replaced := self.listeners.replaced(previous.listeners):
             yield f"Alerts no longer go to {', '.join(replaced)}."

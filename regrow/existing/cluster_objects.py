@@ -102,7 +102,10 @@ def object_changes(cluster: ConnectedCluster, objects: Objects) -> Iterator[Chan
 
 
 def role_checks(cluster: ConnectedCluster, objects: Objects) -> Iterator[Change]:
-    """Yield a dry run of each changed role, because RBAC lets nobody grant what they lack."""
+    """Yield a dry run of each changed role, because RBAC lets nobody grant what they lack.
+
+    An upgrade may also add the role for marks and its policy.
+    """
 
     def check(item: dict[str, Any], say: Say) -> None:
         try:
@@ -113,9 +116,12 @@ def role_checks(cluster: ConnectedCluster, objects: Objects) -> Iterator[Change]
                 f"{refusal.summary()}\nLet a cluster administrator run this command."
             ) from refusal
 
+    to_mark = objects_to_mark(on_eks=bool(cluster.api.eks))
     for item in objects:
-        present = read_object(cluster, item) if "rules" in item else None
-        if present and _differences(present, item):
+        # A dry run of a binding would need its role.
+        may_be_new = item in to_mark and "roleRef" not in item
+        present = read_object(cluster, item) if "rules" in item or may_be_new else None
+        if _differences(present, item) if present else may_be_new:
             yield Change(
                 Action.CHECK, f"permission to grant {_subject(item)}", partial(check, item)
             )

@@ -16,6 +16,7 @@ from botocore.exceptions import ClientError
 
 from functions.domain.policy.policy import Mode, Protection
 from functions.errors import FailureKind
+from functions.settings import Settings
 from regrow import PROJECT
 from regrow.asking import Confirmation, carry_out
 from regrow.aws import names
@@ -138,7 +139,8 @@ def _plan(cluster: ConnectedCluster, deployer: Deployer, key: SecretsKey) -> Pla
     """Return all that `install` changes: key, rights, tokens, stacks, functions and tags."""
     heals = cluster.previous.mode is not Mode.OBSERVE
     deployment = deployer.plan(before_functions=access_changes(cluster, heals=heals))
-    objects = objects_of(cluster, heals=heals, joins=cluster.admits_machines, marks=heals)
+    marks = Settings.of_choices(cluster.previous.settings)[0].policy.marks_pods
+    objects = objects_of(cluster, heals=heals, joins=cluster.admits_machines, marks=marks)
     changes = [
         *deployer.checks(),
         *role_checks(cluster, objects),

@@ -25,6 +25,7 @@ from functions.domain.objects.resources import (
 )
 from functions.domain.policy.policy import Mode, Protection
 from functions.domain.policy.stage_tags import tags_of
+from functions.settings import Settings
 from regrow.asking import Confirmation, carry_out
 from regrow.aws import names
 from regrow.aws.account_rules import AccountRules
@@ -73,6 +74,7 @@ ALL = "control-planes"
 AS_ROOT = (
     "This lets Regrow's functions run their fixed SSM documents as root on the control planes."
 )
+REHEARSES = "rehearse a restore each day, with a second etcd in a scratch folder"
 _STACK = "control-planes"
 
 
@@ -86,8 +88,6 @@ def protect(
     profiles = profiles_of(cluster)
     roles = roles_of(set().union(*profiles.values()), cluster.name, cluster.account.client("iam"))
     require_checks(f"the control planes of {cluster.name}", checks(cluster, profiles, roles))
-    if rehearse is None:
-        rehearse = cluster.previous.settings.get(REHEARSE) == "yes"
     asks = confirmation.asks_at_terminal
     plan = _plan(cluster, roles, choices, rehearse=rehearse, asks=asks)
     confirmation.about(target.account, cluster.place).approve(plan)
@@ -98,10 +98,11 @@ def protect(
         f"\nRegrow saves the etcd of {cluster.name}.",
         f"To see its members and its last snapshot:  {follow_up('regrow', 'etcd')}",
     ]
-    if not rehearse:
+    is_healed = cluster.previous.protection is Protection.HEAL
+    if rehearse is None and not is_healed and REHEARSE not in cluster.previous.settings:
         rehearsing = follow_up("regrow", "protect", "--rehearse")
         lines.append(f"To prove each day that a restore works:    {rehearsing}")
-    if cluster.previous.protection is not Protection.HEAL:
+    if not is_healed:
         undoing = follow_up("regrow", "protect", "--undo")
         lines += [
             f"To let Regrow heal the control planes:     {follow_up('regrow', 'heal', ALL)}",
@@ -115,7 +116,7 @@ def _plan(
     roles: Mapping[str, MachineRole],
     choices: BackupChoices,
     *,
-    rehearse: bool,
+    rehearse: bool | None,
     asks: bool,
 ) -> Plan:
     name, account, previous = cluster.name, cluster.account, cluster.previous
@@ -131,6 +132,10 @@ def _plan(
     programs = list(_stack_changes(cluster, "programs", programs_template(name), {}))
     machines = running(cluster.control_plane_instances)
     settings = {one: backups.settings.get(one) for one in (CONTROL_PLANES, *OF_AUTHORITIES)}
+    if rehearse is not None:
+        settings[REHEARSE] = "yes" if rehearse else "no"
+    chosen = {name: value for name, value in (previous.settings | settings).items() if value}
+    rehearses = Settings.of_choices(chosen)[0].policy.rehearses
     refused: list[str] = []
     settings |= for_protected(previous, roles, cluster.ready, refused.append)
     changes = [
@@ -142,14 +147,14 @@ def _plan(
         delivery(name, machines, account.client("ssm"), is_new=is_new or bool(programs), asks=asks),
         *rights_changes(previous, PROTECTS, {CONTROL_PLANES: stage.value}),
         *_tag_changes(cluster),
-        *settings_changes(previous, settings | {REHEARSE: "yes" if rehearse else None}),
+        *settings_changes(previous, settings),
     ]
     lines = [
         f"From now on Regrow will, on the control planes of {name}:",
         "store a verified snapshot of etcd each hour, and keep it for 30 days",
         "keep the newest good snapshot until you remove it",
         *(["save the keys of the certificate authorities"] if backups.saves_authorities else []),
-        *(["rehearse a restore each day, with a second etcd in a scratch folder"] * rehearse),
+        *([REHEARSES] if rehearses else []),
         "accept a new control plane only with a recorded instance profile",
         "watch etcd's members, and send alerts",
         "restore etcd on a survivor, but only if you run `regrow restore`",

@@ -30,6 +30,7 @@ from regrow.deploy.deployed_limits import as_changes
 from regrow.deploy.monitoring.limits import Limit, limits_with, read_limits
 from regrow.deploy.previous import Origin, PreviousDeployment
 from regrow.deploy.settings import (
+    MARK_PODS,
     MODE,
     MONITORING,
     OF_AUTHORITIES,
@@ -55,6 +56,7 @@ _SET_ELSEWHERE = {
     HOLD_LAUNCHES_TAG: "`regrow heal --hold-launches`",
 }
 """These values are only right together with rights, hooks or keys."""
+_NEED_NOTHING = ((FREQUENT_SNAPSHOTS, "none"), (SAVE_JOURNALS, "no"))
 _LIMIT = re.compile(
     r"(?:(?P<side>above|below) )?(?P<bound>-?[0-9]{1,15}(?:\.[0-9]+)?(?:e[-+]?[0-9]{1,2})?)"
     r"(?: (?P<period>for|within) (?P<minutes>[0-9]{1,9}) ?min)?"
@@ -71,7 +73,7 @@ def plan_change(
     elsewhere = _SET_ELSEWHERE.get(entry.name)
     if entry.name == MODE and previous.origin is not Origin.DEPLOY:
         elsewhere = _HEAL_OR_OBSERVE
-    if elsewhere:
+    if elsewhere and (entry.name, value) not in _NEED_NOTHING:
         raise click.ClickException(f"{entry.name} cannot change alone. Use {elsewhere}.")
     if kind is Kind.TAG:
         if group is None:
@@ -85,6 +87,8 @@ def plan_change(
     notes = []
     if value is None and entry.name in SETTING_OF.values():
         notes.append("Without a record, no new machine of that role can join.")
+    if entry.name == MARK_PODS and value != "no" and previous.origin is Origin.INSTALL:
+        notes.append("If Regrow lacks the permission to mark pods, `regrow heal GROUP` grants it.")
     if previous.origin is Origin.DEPLOY:
         notes.append(
             "If the cluster has a file, change it too, because `regrow create` applies it."

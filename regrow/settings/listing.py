@@ -15,13 +15,17 @@ from functions.clients.autoscaling import AutoScalingClient
 from functions.domain.objects.printable import printable, quoted
 from functions.domain.objects.resources import Group
 from functions.domain.policy.condition_rules import RULE_TAG
+from functions.setting_defaults import RESTORE
+from functions.settings import FREQUENT_SNAPSHOTS, SAVE_JOURNALS
 from functions.stored_names import name_in_use, names_of
 from regrow.deploy.monitoring.limits import read_limits
 from regrow.deploy.monitoring.template import with_alarms
 from regrow.deploy.previous import PreviousDeployment
-from regrow.deploy.settings import monitors_minimally
+from regrow.deploy.settings import API_SERVER, monitors_minimally
 
 NO_ALARM = "none"
+_OF_EXISTING_CLUSTERS = {FREQUENT_SNAPSHOTS: "none", SAVE_JOURNALS: "no", RESTORE.name: "ask"}
+"""The defaults where Regrow has not created the machines."""
 _OF_CONDITION = re.compile(f"{RULE_TAG}[^\\s:]+(?P<reason>:[^\\s:]+)?")
 
 
@@ -95,6 +99,8 @@ def _rows(
     default = entry.default
     if entry.setting:
         default = chosen(find(entry.setting)[1], previous.settings) or default
+    if API_SERVER in previous.settings:
+        default = _OF_EXISTING_CLUSTERS.get(entry.name, default)
     unset = Row(kind, entry.name, default, default, entry.meaning, is_set=False)
     values: dict[str | None, str | None]
     if kind is Kind.SETTING:

@@ -381,7 +381,6 @@ def test_renew_operator(cluster):
     cluster.add_workers(2, zones="a")
     manifest = listing(database(2, "ebs"), budget("db", 0))
     alerts = healed(cluster, "--hold-launches", workers=2, manifest=manifest, pods=2)
-    cluster.regrow("settings", "set", "REGROW_RENEW_DRAIN_FIRST", "yes", "--yes")
     cluster.regrow("settings", "set", "REGROW_DRAIN_DEADLINE_S", "30", "--yes")
     old = in_service(cluster)
 
@@ -461,7 +460,6 @@ def test_flapping(cluster):
     )
     groups = [WORKERS, *(f"{app}-pool" for app in apps)]
     alerts = healed(cluster, "--repair", workers=10, manifest=manifest, pods=8, groups=groups)
-    cluster.regrow("settings", "set", "REGROW_REPAIR_FLAPPING", "yes", "--yes")
     free, held = (nodes_of(cluster, app)[f"{app}-0"] for app in apps)
     its_pods = {pod for pod, node in nodes_of(cluster, "web").items() if node == free}
 

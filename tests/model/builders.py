@@ -72,11 +72,16 @@ OWN_PROFILES = {
     "REGROW_WORKER_PROFILES": "regrow-drill-worker",
 }
 _SAVES_NO_CAS = {"REGROW_BACK_UP_AUTHORITIES": "no"}
-ENVIRONMENT = REQUIRED_VARIABLES | OWN_PROFILES | _SAVES_NO_CAS
+# Only the worlds of the restore tests simulate the timer that takes these snapshots.
+_NO_TIMER = {"REGROW_FREQUENT_SNAPSHOT_S": "none"}
+ENVIRONMENT = REQUIRED_VARIABLES | OWN_PROFILES | _SAVES_NO_CAS | _NO_TIMER
 SETTINGS = Settings.from_env(ENVIRONMENT)
 ANY_PROFILE = Settings.from_env(
-    REQUIRED_VARIABLES | _SAVES_NO_CAS | {"REGROW_ENFORCE_PROFILES": "off"}
+    REQUIRED_VARIABLES | _SAVES_NO_CAS | _NO_TIMER | {"REGROW_ENFORCE_PROFILES": "off"}
 )
+# Regrow restores nothing, and replaces no broken control plane, unless the operator asks.
+ONLY_ASKED = Settings.from_env(ENVIRONMENT | {"REGROW_RESTORE": "ask"})
+WAITS_FOR_PDBS = Settings.from_env(ENVIRONMENT | {"REGROW_RENEW_DRAIN_FIRST": "no"})
 # With these settings, every clean-up needs one of two slots.
 LIMITED = Settings.from_env({**ENVIRONMENT, "REGROW_MAX_IN_FLIGHT": "2"})
 

@@ -43,6 +43,7 @@ class Upkeeps:
     failing: Counter[InstanceId] = field(default_factory=Counter)
     working: dict[InstanceId, tuple[Task, datetime]] = field(default_factory=dict)
     ended: dict[InstanceId, dict[Task, Outcome]] = field(default_factory=dict)
+    has_ca_keys: bool = True
 
     def certificate(self, world: World, one: InstanceId) -> Certificate:
         begin = self.issued_at.get(one, world.instances[one].launched_at)
@@ -72,6 +73,7 @@ class Upkeeps:
             Certificate("/etc/kubernetes/pki/ca.crt", since, since + 10 * YEAR),
             database=DatabaseSize(self.sizes.get(one, in_use), in_use, QUOTA),
             ended=dict(self.ended.get(one, {})),
+            has_ca_keys=self.has_ca_keys,
         )
 
     def start(self, world: World, one: InstanceId, task: Task) -> None:

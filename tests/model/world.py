@@ -418,7 +418,8 @@ class World:
         node = self.node_of(one)
         listed = str(self.group_of(one).tags) if self.member(one) else ""
         is_unready = node is not None and node.readiness and node.readiness.status == "False"
-        if node and node.name in self.without_sandboxes | self.unproven and NO_SANDBOX in listed:
+        has_rule = NO_SANDBOX in listed or self.role_of(one) is Role.WORKER
+        if node and node.name in self.without_sandboxes | self.unproven and has_rule:
             return True
         return is_unready or any(fault.type in listed for fault in problem_conditions(node))
 

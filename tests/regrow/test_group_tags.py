@@ -9,7 +9,7 @@ from moto import mock_aws
 
 from functions.domain.objects.lifecycle_hooks import HOLD_LAUNCHES_TAG
 from functions.domain.objects.resources import CLUSTER_TAG, JOINS_TAG
-from functions.domain.policy.repair_policy import RepairPolicy, repair_policy_of
+from functions.domain.policy.repair_policy import RepairPolicy, Symptom, repair_policy_of
 from functions.domain.policy.stage_tags import tags_of, tags_to_heal
 from regrow.basics.changes import Plan
 from regrow.existing.group_tags import (
@@ -142,7 +142,8 @@ def test_only_heal_with_repair_replaces_dead_hosts_at_once(stale):
     allowed = []
     for repair in (True, False, True):
         present = set_tags(present, tags_to_heal(repair=repair), ec2, autoscaling)
-        allowed.append(repair_policy_of(present, RepairPolicy()).fast_replace)
+        policy = repair_policy_of(present, RepairPolicy())
+        allowed.append(policy.fast_replace and policy.replaces(Symptom.IMPAIRED))
     assert allowed == [True, False, True]
 
     remove_tags(present, ec2, autoscaling)

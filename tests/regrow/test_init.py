@@ -32,11 +32,10 @@ def test_the_file_describes_a_cluster_with_a_network_that_restores_itself() -> N
     assert spec.back_up_authorities
 
 
-def test_the_file_has_a_worker_for_each_zone_and_lets_renewals_drain_first() -> None:
+def test_the_file_has_a_worker_for_each_zone() -> None:
     init("mine")
     spec = read_spec(Path("mine.toml"))
     assert spec.workers["worker"]["DesiredCount"] == "3"
-    assert spec.settings["REGROW_RENEW_DRAIN_FIRST"] == "yes"
 
 
 def test_the_file_enforces_network_policies_by_the_manuals_add_on_and_only_in_a_new_cluster():

@@ -21,10 +21,10 @@ from functions.errors import PermanentError, RefusedError, RetryableError
 from functions.settings import Settings
 from tests.faults.helpers.restores import (
     ASK,
+    DEFAULTS,
     FIFTH,
     FIRST,
     FOURTH,
-    OF_INIT,
     SECOND,
     SURVIVOR,
     THIRD,
@@ -338,7 +338,7 @@ def test_stop_asks_and_follows_the_restore_to_its_end(functions):
 @pytest.mark.slow
 @pytest.mark.parametrize("form", ["%F %T", "%FT%TZ", "%F %T utc", " %F %T+00:00 "])
 def test_a_listed_time_chooses_its_snapshot_once_no_machine_has_data(functions, form):
-    cluster = served(functions, settings_with("ask", **OF_INIT))
+    cluster = served(functions, settings_with("ask", **DEFAULTS))
     cluster.run(timedelta(minutes=10))
     chosen = cluster.world.disks.frequent[-5]
     at = ("--at", chosen.at.strftime(form))

@@ -37,11 +37,11 @@ def of_init() -> Json:
     with TemporaryDirectory() as folder, chdir(folder):
         CliRunner().invoke(init, ["drill"], catch_exceptions=False)
         file = tomllib.loads(Path("drill.toml").read_text())
-    variables = {name: str(value) for name, value in file["settings"].items()}
+    variables = {name: str(value) for name, value in file.get("settings", {}).items()}
     variables["REGROW_RESTORE"] = file["restore"]
-    if file["back_up_authorities"]:
+    if file.get("back_up_authorities", True):
         variables["REGROW_AUTHORITIES_KEY"] = "alias/regrow-drill"
-    return {"variables": variables, "survives_zones": file["survive_zones"]}
+    return {"variables": variables, "survives_zones": file.get("survive_zones", True)}
 
 
 def played(scene: str, configuration: Json) -> Json:

@@ -140,7 +140,8 @@ def count_idle_minute(cluster: Cluster, audit: AuditLog, say: Say) -> dict[str, 
     ):
         fake_machines.make_nodes()
         with _alarms_muted(cluster), fake_machines.beating():
-            plain = _median_minute(cluster, audit, say)
+            with configured(cluster, ("sweep", "remediate"), {"REGROW_MARK_PODS": "no"}):
+                plain = _median_minute(cluster, audit, say)
             with (
                 configured(cluster, ("sweep", "remediate"), {"REGROW_MARK_PODS": "yes"}),
                 answering_for(SUBNETS["a"]),

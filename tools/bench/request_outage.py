@@ -56,7 +56,7 @@ _HEAL, _OBSERVE = ("heal", plain.GROUP, "--yes"), ("observe", plain.GROUP)
 _OUTAGES = {
     "terminated-requests": _Outage(_terminate, _HEAL, DEFAULT_CHECKS),
     "terminated-requests-alone": _Outage(_terminate, _OBSERVE, DEFAULT_CHECKS),
-    "dead-host-requests": _Outage(host_dies, (*_HEAL, "--mark-pods"), SHORT_CHECKS),
+    "dead-host-requests": _Outage(host_dies, _HEAL, SHORT_CHECKS),
     "dead-host-requests-alone": _Outage(host_dies, _OBSERVE, SHORT_CHECKS),
 }
 NAMES = tuple(_OUTAGES)

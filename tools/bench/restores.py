@@ -12,7 +12,12 @@ from contextlib import contextmanager
 from lab import cluster as local_cluster
 from lab.cluster import Cluster
 from lab.drills.context import DrillContext, DrillResult
-from lab.drills.helpers.restore_setup import AS_INIT, await_frequent_snapshot, forget_outages
+from lab.drills.helpers.restore_setup import (
+    AS_INIT,
+    NO_REHEARSAL,
+    await_frequent_snapshot,
+    forget_outages,
+)
 from lab.drills.kinds import Kind
 from lab.drills.run import run
 from lab.paths import WorldError
@@ -138,7 +143,7 @@ def cluster_as_init(
             zones=3 if planes > 1 else 2,
         )
         # A rehearsal runs only in its own scene.
-        lines = [line for line in AS_INIT if "REHEARSE" not in line]
+        lines = [*AS_INIT, NO_REHEARSAL]
         local_cluster.create(cluster, "\n".join([*lines, file]), progress)
         local_cluster.wait_until_ready(cluster, machines=planes + workers, progress=progress)
         yield cluster

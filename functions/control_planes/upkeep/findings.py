@@ -9,7 +9,7 @@ from collections.abc import Iterator, Mapping
 from dataclasses import dataclass
 from datetime import datetime, timedelta
 
-from functions.control_planes.upkeep.rules import needs_space
+from functions.control_planes.upkeep.rules import needs_space, renewal_due_at
 from functions.domain.alerts.alert_texts import DAY, HOUR, sentence
 from functions.domain.alerts.messages import CRITICAL, AlertAttributes, AlertMessage, Finding
 from functions.domain.etcd.upkeep import WARNED_AHEAD, Certificate, Report, Task, Upkeep
@@ -30,21 +30,25 @@ class Expiry:
     machine: InstanceId
     certificate: Certificate
     renewed_by: str
+    # From when Regrow renews it.
+    renew_at: datetime | None = None
 
 
 def expiries(upkeep: Upkeep, cluster: ClusterSnapshot, policy: Policy) -> list[Expiry]:
     """Return the earliest first."""
-    renews = policy.renews_certificates and policy.heals_control_planes(cluster.groups)
-    found = [
-        Expiry(what, machine, certificate, renewed_by)
-        for machine, report in _reports(upkeep, cluster).items()
-        for what, certificate, renewed_by in (
-            ("certificates", report.certificate, "regrow" if renews else "you"),
-            ("authorities", report.authority, "you"),
-            ("kubelet", report.kubelet, "kubelet"),
-        )
-        if certificate
-    ]
+    reports, heals = _reports(upkeep, cluster), policy.heals_control_planes(cluster.groups)
+    found = []
+    for machine, report in reports.items():
+        due_at = renewal_due_at(report, len(reports), policy) if heals else None
+        found += [
+            Expiry(what, machine, certificate, renewed_by, renew_at)
+            for what, certificate, renewed_by, renew_at in (
+                ("certificates", report.certificate, "regrow" if due_at else "you", due_at),
+                ("authorities", report.authority, "you", None),
+                ("kubelet", report.kubelet, "kubelet", None),
+            )
+            if certificate
+        ]
     return sorted(found, key=lambda one: (one.certificate.not_after, one.machine))
 
 
@@ -56,9 +60,10 @@ def upkeep_findings(
     *,
     authorities_ahead: timedelta = WARNED_AHEAD,
 ) -> Iterator[Finding]:
+    heals = policy.heals_control_planes(cluster.groups)
     first = {one.what: one for one in reversed(expiries(upkeep, cluster, policy))}
     if (one := first.get("certificates")) and one.certificate.warn_at <= now:
-        yield Finding(_certificates_expire(one, upkeep, policy, now), (one.machine,))
+        yield Finding(_certificates_expire(one, upkeep, policy, now, heals=heals), (one.machine,))
     if (one := first.get("authorities")) and one.certificate.not_after - now <= authorities_ahead:
         yield Finding(_authorities_expire(one.certificate, now))
     if upkeep.problem_since and upkeep.read_at - upkeep.problem_since >= HOUR:
@@ -79,7 +84,7 @@ def _reports(upkeep: Upkeep, cluster: ClusterSnapshot) -> Mapping[InstanceId, Re
 
 
 def _certificates_expire(
-    expiry: Expiry, upkeep: Upkeep, policy: Policy, now: datetime
+    expiry: Expiry, upkeep: Upkeep, policy: Policy, now: datetime, *, heals: bool
 ) -> AlertMessage:
     end = expiry.certificate.not_after
     file = f"{printable(expiry.certificate.file)} on {expiry.machine}"
@@ -90,9 +95,20 @@ def _certificates_expire(
         )
         subject = "The certificates of a control plane have expired"
         return AlertMessage("certificates-expire#expired", subject, text, DAY, CRITICAL)
-    if expiry.renewed_by == "regrow":
+    if expiry.renew_at and now < expiry.renew_at:
+        advice = (
+            f"Regrow renews it from {expiry.renew_at:%F}, which briefly interrupts the API. To "
+            f"choose the moment, renew it earlier: {_RUNBOOK}"
+        )
+    elif expiry.renew_at:
         cause = upkeep.problem or upkeep.working or upkeep.waits_for or "its turn has not come"
         advice = f"{sentence(f'Regrow has not renewed it: {cause}')}Remove that cause: {_RUNBOOK}"
+    elif policy.renews_certificates and heals:
+        advice = (
+            "Regrow does not renew it, because the machine does not report the keys of its CAs. "
+            "If it has them, run `regrow protect` again. With an external CA, renew it yourself: "
+            f"{_RUNBOOK}"
+        )
     elif policy.renews_certificates:
         advice = f"Regrow renews it only while it heals the control planes: {_RUNBOOK}"
     else:

@@ -17,6 +17,7 @@ from functions.domain.etcd.upkeep import DatabaseSize, Report, Task
 from functions.domain.machine.facts import Unknown
 from functions.domain.machine.restrictions import Restrictions
 from functions.domain.objects.resources import InstanceId, Role
+from functions.domain.policy.policy import Policy
 
 # These are shares of the quota. The alarm about etcd's size comes at 80 %.
 NEAR_QUOTA = 0.7
@@ -26,6 +27,7 @@ WORTH_DEFRAGMENTING = 0.8
 _WHILE_FULL_EVERY = timedelta(minutes=2)
 _DEFRAGMENTED_EVERY = timedelta(minutes=10)
 _ATTEMPTS_A_LIFETIME = 365
+_LAST_DAYS = timedelta(days=30)
 # Certificates are equally urgent if their ends differ by at most this share of a lifetime.
 _SAME_END = 0.01
 
@@ -56,6 +58,24 @@ def needs_space(database: DatabaseSize | None) -> bool:
     return database.size >= NEAR_QUOTA * database.quota and 2 * database.in_use <= database.size
 
 
+def renewal_due_at(report: Report, control_planes: int, policy: Policy) -> datetime | None:
+    """Return from when Regrow renews a machine's certificates, or None if it does not.
+
+    With fewer than three control planes, a renewal interrupts the API. So their owner gets as much
+    time as possible to choose the moment, unless they have asked for renewals.
+    """
+    certificate = report.certificate
+    if certificate is None or not policy.renews_certificates:
+        return None
+    if not policy.renews_cautiously:
+        return certificate.renew_at
+    if not report.has_ca_keys:
+        return None
+    if control_planes >= 3:
+        return certificate.renew_at
+    return max(certificate.renew_at, certificate.not_after - _LAST_DAYS)
+
+
 def next_task(
     state: ControlPlaneState, reports: Mapping[InstanceId, Report], restrictions: Restrictions
 ) -> Start | Wait | None:
@@ -71,8 +91,8 @@ def next_task(
     # With fewer than three voters, nothing is written while one defragments.
     elif policy.defragments and len(state.etcd.voters) >= 3:
         due = _defragment(ordered, state.at)
-    if due is None and policy.renews_certificates:
-        due = _renew(ordered, state.at)
+    if due is None:
+        due = _renew(ordered, len(state.etcd.voters), policy, state.at)
     if not isinstance(due, Start):
         return due
     blocker = _restriction(state, restrictions) or _member_blocker(state.etcd, len(ordered))
@@ -82,14 +102,17 @@ def next_task(
     return Wait(blocker) if blocker else due
 
 
-def _renew(reports: Mapping[InstanceId, Report], now: datetime) -> Start | Wait | None:
+def _renew(
+    reports: Mapping[InstanceId, Report], voters: int, policy: Policy, now: datetime
+) -> Start | Wait | None:
     """A machine that keeps failing must not let the certificates of the others expire too.
 
     Nor does the leader wait for certificates that end much later than its own.
     """
     wait, due = None, {}
     for machine, report in reports.items():
-        if (its := report.certificate) and its.renew_at <= now:
+        due_at = renewal_due_at(report, voters, policy)
+        if (its := report.certificate) and due_at and due_at <= now:
             pause = max(its.lifetime / _ATTEMPTS_A_LIFETIME, timedelta(minutes=1))
             if _ended_since(report, Task.RENEW_CERTIFICATES, now - pause):
                 wait = Wait(f"{machine} has tried it lately")

@@ -60,6 +60,7 @@ class Report:
     """The answer of one machine. While it `works_on` a task, the other fields are empty.
 
     `certificate` is the first of kubeadm's to end, and `authority` the first of the three.
+    `has_ca_keys` is false with an external CA, and if the SSM document is too old to say it.
     """
 
     certificate: Certificate | None = None
@@ -68,6 +69,7 @@ class Report:
     database: DatabaseSize | None = None
     ended: Mapping[Task, Outcome] = field(default_factory=dict, hash=False)
     works_on: Task | None = None
+    has_ca_keys: bool = False
 
 
 @dataclass(frozen=True)

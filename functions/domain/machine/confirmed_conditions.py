@@ -25,7 +25,7 @@ from functions.domain.objects.resources import (
     Node,
 )
 from functions.domain.policy.circuit_breaker import GIVEN_UP_AFTER, InstanceHealth, exceeded_limit
-from functions.domain.policy.condition_rules import RULE_TAG, rule_for
+from functions.domain.policy.condition_rules import RULE_TAG, rule_applies
 from functions.domain.policy.policy import Policy
 from functions.domain.policy.repair_policy import RepairAction, RepairRecord
 
@@ -192,7 +192,7 @@ def review(
     may lack two. If three drift in the same way, none is repaired. If one is dead and one is
     drained for drift, a further one waits. Machines that Regrow has kept for an hour do not count.
     """
-    ruled = [one for one in reports if rule_for(one.condition, one.group.tags)]
+    ruled = [one for one in reports if rule_applies(one.condition, one.group, policy.repair)]
     recent = [one for one in ruled if not one.is_kept(record.at)]
     in_cluster = Counter(one.reason for one in record.sandboxes if not one.is_over)
     down = {one.instance for one in machines if one.is_unavailable and not one.is_given_up}

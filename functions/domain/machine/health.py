@@ -314,8 +314,12 @@ def _configured_conditions(facts: Facts) -> _KubeletFailure | None:
 
 
 def _conditions_with_rules(facts: Facts) -> list[tuple[Condition, ConditionRule]]:
-    tags = facts.membership[0].tags if facts.membership else {}
-    rules = [(condition, rule_for(condition, tags)) for condition in problem_conditions(facts.node)]
+    if not facts.membership:
+        return []
+    group = facts.membership[0]
+    rules = [
+        (condition, rule_for(condition, group)) for condition in problem_conditions(facts.node)
+    ]
     return [(condition, rule) for condition, rule in rules if rule]
 
 

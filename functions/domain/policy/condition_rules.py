@@ -5,7 +5,7 @@
 - `regrow:condition:TYPE = after=0 reboot=600 replace`: with a wait or steps of its own.
 - `regrow:condition:TYPE:REASON`: the same, but only for this reason of the condition.
 
-The most specific tag counts.
+The most specific tag counts. Without any, workers have a rule for NoPodSandbox.
 """
 
 from __future__ import annotations
@@ -15,12 +15,14 @@ from collections.abc import Mapping
 from datetime import timedelta
 
 from functions.domain.objects.printable import excerpt, quoted
-from functions.domain.objects.resources import Condition
+from functions.domain.objects.resources import NO_SANDBOX, Condition, Group, Role
 from functions.domain.policy.repair_policy import (
     CONDITIONS_TAG,
     MAX_DELAY,
     ConditionRule,
+    RepairPolicy,
     parse_repair_steps,
+    repair_policy_of,
 )
 
 RULE_TAG = "regrow:condition:"
@@ -29,22 +31,39 @@ RULE_FORMAT = (
     "'after=0 reboot=600 replace', or 'none'"
 )
 _WAIT = re.compile(r"\s*after=([0-9]{1,5})(?:\s+|$)")
+_OF_WORKERS = {
+    NO_SANDBOX: ConditionRule(steps=parse_repair_steps("reboot=600 replace"), is_default=True)
+}
 
 
-def rule_for(condition: Condition, tags: Mapping[str, str]) -> ConditionRule | None:
+def rule_for(condition: Condition, group: Group) -> ConditionRule | None:
     """Return how the group repairs this condition, None if Regrow only reports it."""
+    tags = group.tags
     for key in (f"{RULE_TAG}{condition.type}:{condition.reason}", f"{RULE_TAG}{condition.type}"):
         if key in tags:
             rule = _rule_of(key, tags[key])
             return None if rule.steps == () and not rule.error else rule
-    is_listed = condition.type in tags.get(CONDITIONS_TAG, "").split()
-    return ConditionRule() if is_listed else None
+    return _rule_without_tag(condition.type, group)
 
 
-def may_have_rule(condition_type: str, tags: Mapping[str, str]) -> bool:
-    """Return whether any tag names this type of condition."""
-    is_listed = condition_type in tags.get(CONDITIONS_TAG, "").split()
-    return is_listed or has_rule_tag(condition_type, tags)
+def rule_applies(condition: Condition, group: Group, default: RepairPolicy) -> bool:
+    """Return whether a rule applies. A default rule does not if the group's repair is off."""
+    rule = rule_for(condition, group)
+    if rule and rule.is_default:
+        return bool(repair_policy_of(group, default).with_rule(rule).silent)
+    return rule is not None
+
+
+def may_have_rule(condition_type: str, group: Group) -> bool:
+    """Return whether the group has a rule for this type of condition, with any reason."""
+    has_tag = has_rule_tag(condition_type, group.tags)
+    return has_tag or _rule_without_tag(condition_type, group) is not None
+
+
+def _rule_without_tag(condition_type: str, group: Group) -> ConditionRule | None:
+    if condition_type in group.tags.get(CONDITIONS_TAG, "").split():
+        return ConditionRule()
+    return _OF_WORKERS.get(condition_type) if group.role is Role.WORKER else None
 
 
 def has_rule_tag(condition_type: str, tags: Mapping[str, str]) -> bool:

@@ -12,12 +12,11 @@ from datetime import datetime
 
 from functions.domain.objects.resources import MODE_TAG, Group
 from functions.domain.policy.group_owners import Owner, own_tags, owner_of
-from functions.domain.policy.repair_policy import REPAIR_IMPAIRED_TAG, REPAIR_SILENT_TAG
+from functions.domain.policy.repair_policy import REPAIR_TAGS
 from functions.stored_names import current_tags
 
 # A group without machines may be deleted, or only empty. The table keeps this many of them.
 _MAX_LOST = 50
-_REPAIR_TAGS = (REPAIR_SILENT_TAG, REPAIR_IMPAIRED_TAG)
 
 
 @dataclass(frozen=True)
@@ -52,4 +51,4 @@ def _tags(group: Group, before: KnownGroup | None) -> dict[str, str]:
         return tags
     if MODE_TAG in before.tags and MODE_TAG not in tags:
         return {**before.tags, **tags}
-    return {tag: before.tags[tag] for tag in _REPAIR_TAGS if tag in before.tags} | tags
+    return {tag: before.tags[tag] for tag in REPAIR_TAGS if tag in before.tags} | tags

@@ -87,19 +87,22 @@ class Policy:
     # The operator has set REGROW_MAX_IN_FLIGHT, so even a proven death waits for a slot.
     limits_cleanups: bool = False
     # The time from the alert about a broken control plane until its replacement. None is never.
-    replaces_broken_after: timedelta | None = None
+    replaces_broken_after: timedelta | None = rows.REPLACE_BROKEN_AFTER.default
     restore: RestoreMode = field(default=RestoreMode(rows.RESTORE.default))
     # The wait before an automatic restore. `restore_opening.py` says when a short one applies.
     restore_wait: timedelta = rows.RESTORE_WAIT.default
-    frequent_snapshot_every: timedelta | None = None
+    frequent_snapshot_every: timedelta | None = rows.FREQUENT_SNAPSHOT.default
     # A new control plane serves this long before the next one is renewed.
     renew_settle: timedelta = rows.RENEW_SETTLE.default
     # A renewal drains a worker in service if a PDB on it allows no eviction.
     renew_drains_first: bool = rows.RENEW_DRAIN_FIRST.default
     protection: Protection = field(default=Protection(rows.CONTROL_PLANES.default))
     renews_certificates: bool = True
+    # The control planes are the operator's, who has not asked for renewals; see `renewal_due_at`.
+    renews_cautiously: bool = False
     defragments: bool = True
-    rehearses: bool = rows.REHEARSE.default
+    # Without the setting, this needs saved CAs.
+    rehearses: bool = False
     profiles: AllowedProfiles = field(default_factory=AllowedProfiles)
     # The URLs by which the functions and the kubelets reach an existing cluster's API.
     api_urls: tuple[str, ...] = ()

@@ -26,6 +26,7 @@ SILENT_AFTER_TAG = "regrow:silent-after"
 # These tags of a group have repair steps, such as `restart=90 reboot=420 replace`.
 REPAIR_IMPAIRED_TAG = "regrow:repair-impaired"
 REPAIR_SILENT_TAG = "regrow:repair-silent"
+REPAIR_TAGS = (REPAIR_SILENT_TAG, REPAIR_IMPAIRED_TAG)
 # This tag of a group is `yes` or `no`; see `fast_replace.py`.
 FAST_REPLACE_TAG = "regrow:fast-replace"
 # This tag of a group is `yes` or `no`; see `Flapping`.
@@ -223,11 +224,15 @@ PARSED_STEPS = Kind(parse_repair_steps, f"be {REPAIR_STEPS_FORMAT}")
 
 @dataclass(frozen=True)
 class ConditionRule:
-    """The wait and the steps for a Node condition. None means: as for a silent kubelet."""
+    """The wait and the steps for a Node condition. None means: as for a silent kubelet.
+
+    A rule that `is_default` takes only the kinds of step that a silent kubelet gets too.
+    """
 
     after: timedelta | None = None
     steps: tuple[RepairStep, ...] | None = None
     error: str = ""
+    is_default: bool = False
 
 
 @dataclass(frozen=True)
@@ -269,10 +274,14 @@ class RepairPolicy:
         """Return the policy for a condition with this rule. Invalid tags leave no step."""
         if rule is None or self.errors:
             return self
+        steps = self.silent if rule.steps is None else rule.steps
+        if rule.is_default:
+            allowed = {step.action for step in self.silent}
+            steps = tuple(step for step in steps if step.action in allowed)
         return replace(
             self,
             silent_after=self.silent_after if rule.after is None else rule.after,
-            silent=self.silent if rule.steps is None else rule.steps,
+            silent=steps,
             errors=(rule.error,) if rule.error else (),
         )
 

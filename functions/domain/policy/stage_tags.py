@@ -5,11 +5,7 @@ from __future__ import annotations
 from functions.domain.objects.lifecycle_hooks import HOLD_LAUNCHES_TAG
 from functions.domain.objects.resources import CLUSTER_TAG, JOINS_TAG, MODE_TAG, ROLE_TAG, Role
 from functions.domain.policy.policy import Mode
-from functions.domain.policy.repair_policy import (
-    FAST_REPLACE_TAG,
-    REPAIR_IMPAIRED_TAG,
-    REPAIR_SILENT_TAG,
-)
+from functions.domain.policy.repair_policy import REPAIR_IMPAIRED_TAG, REPAIR_SILENT_TAG
 
 
 def tags_of(cluster: str, role: Role = Role.WORKER) -> dict[str, str]:
@@ -30,6 +26,5 @@ def tags_to_heal(*, repair: bool, hold_launches: bool = False) -> dict[str, str]
         MODE_TAG: Mode.HEAL.value,
         REPAIR_SILENT_TAG: "reboot=420 replace" if repair else "none",
         REPAIR_IMPAIRED_TAG: "replace" if repair else "none",
-        FAST_REPLACE_TAG: "yes" if repair else "no",
         **({HOLD_LAUNCHES_TAG: "yes"} if hold_launches else {}),
     }

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from datetime import datetime, timedelta
 
-from functions.domain.alerts.alert_texts import HOUR, sentence
+from functions.domain.alerts.alert_texts import DAY, HOUR, sentence
 from functions.domain.alerts.messages import THE_CLUSTER, WARNING, AlertMessage, Recurrence
 from functions.domain.machine.pod_marks import MARKS_ANNOTATION, MOST_UNDONE, PodMarks
 from functions.domain.objects.printable import names
@@ -86,10 +86,9 @@ def _stopped(machines: list[InstanceId], lasting: timedelta) -> AlertMessage:
 def _refused(error: str) -> AlertMessage:
     text = (
         f"Regrow cannot change the readiness of pods on a silent host: {sentence(error)}"
-        f"{_AS_BEFORE} To grant the permission, run `regrow heal GROUP --mark-pods`, or "
-        "`regrow create FILE` if Regrow has created the cluster."
+        f"{_AS_BEFORE} To grant the permission, run `regrow heal GROUP`, or `regrow create FILE` "
+        "if Regrow has created the cluster. With Terraform or written files, apply mark-pods.yaml. "
+        "To do without marks, set REGROW_MARK_PODS to no."
     )
     subject = "Regrow may not mark pods"
-    return AlertMessage(
-        "marks-refused", subject, text, HOUR, WARNING, Recurrence(THE_CLUSTER, HOUR)
-    )
+    return AlertMessage("marks-refused", subject, text, DAY, WARNING, Recurrence(THE_CLUSTER, HOUR))

@@ -26,6 +26,10 @@ def authorities(folder: Path) -> list[Path]:
     return [folder / f"pki/{name}.crt" for name in _AUTHORITIES]
 
 
+def authority_keys(folder: Path) -> list[Path]:
+    return [authority.with_suffix(".key") for authority in authorities(folder)]
+
+
 def of_kubeadm(folder: Path) -> list[Path]:
     """Return the certificates that `kubeadm certs renew all` replaces, if they exist."""
     return [

@@ -85,8 +85,8 @@ class CertificateRenewal:
 
     def require_own_authorities(self) -> None:
         """Without a key, kubeadm skips that authority's certificates and reports success."""
-        for authority in certificate_files.authorities(self.pods.folder):
-            if not (key := authority.with_suffix(".key")).exists():
+        for key in certificate_files.authority_keys(self.pods.folder):
+            if not key.exists():
                 raise NodeError(f"{key} is missing, so only your own authority can renew")
 
     def issue(self) -> None:

@@ -89,6 +89,7 @@ class MachineUpkeep:
         answer = {
             "certificate": certificate_files.first_to_end(certificate_files.of_kubeadm(folder)),
             "authority": certificate_files.first_to_end(certificate_files.authorities(folder)),
+            "has_ca_keys": all(key.exists() for key in certificate_files.authority_keys(folder)),
             "kubelet": certificate_files.first_to_end([self.path(KUBELET_CLIENT)]),
             "ended": [{"task": task, **record} for task, record in records.items()],
         }

@@ -17,24 +17,15 @@ from lab.drills.helpers.setup import Groundwork
 from lab.progress import Progress
 from regrow.checks.witness import Witness
 
-SURVIVOR = ('restore = "survivor"',)
-SNAPSHOT = ('restore = "snapshot"', "back_up_authorities = true")
-SHORT_WAIT = 'settings.REGROW_RESTORE_WAIT_S = "10"'
-MARKS = 'settings.REGROW_MARK_PODS = "yes"'
-JOURNALS = 'settings.REGROW_SAVE_JOURNALS = "yes"'
-AS_INIT = (
-    *SNAPSHOT,
-    MARKS,
-    JOURNALS,
-    'settings.REGROW_FAST_REPLACE = "yes"',
-    'settings.REGROW_FREQUENT_SNAPSHOT_S = "60"',
-    SHORT_WAIT,
-    'settings.REGROW_REPAIR_FLAPPING = "yes"',
-    'settings.REGROW_DRAIN_OVERDUE = "delete-in-time"',
-    'settings.REGROW_RENEW_DRAIN_FIRST = "yes"',
-    'settings.REGROW_REHEARSE = "yes"',
-)
-"""What the file of `regrow init` says about restores, and all its settings."""
+NO_REHEARSAL = 'settings.REGROW_REHEARSE = "no"'
+HOURLY = 'settings.REGROW_FREQUENT_SNAPSHOT_S = "none"'
+"""For drills that must know which snapshot is the newest."""
+LONG_WAIT = 'settings.REGROW_RESTORE_WAIT_S = "120"'
+ASK = ('restore = "ask"', HOURLY, NO_REHEARSAL)
+SURVIVOR = (HOURLY, NO_REHEARSAL, LONG_WAIT)
+AS_INIT = ('restore = "snapshot"',)
+"""The only line of `regrow init` that changes what the functions do."""
+SNAPSHOT = (*AS_INIT, HOURLY, NO_REHEARSAL)
 
 
 def with_lines(*lines: str) -> Groundwork:

@@ -39,7 +39,6 @@ kubernetes = "{kubernetes}"
 builder = {{ system = "{image}" }}
 control_planes = {{ count = 1 }}
 workers.worker = {{ count = 1, kubelet = {{ maxPods = 60 }} }}
-settings = {{ REGROW_FREQUENT_SNAPSHOT_S = 60, REGROW_SAVE_JOURNALS = "yes" }}
 pod_network = {{ name = "flannel", cidr = "{cidr}", path = {manifest} }}
 """
 _UPGRADE = """for file in /usr/lib/*/libc.so.6 /usr/bin/containerd /usr/bin/kubelet; do

@@ -10,7 +10,6 @@ from pathlib import Path
 from lab.cluster import COMES_WITHIN_S, Cluster, wait_for
 from lab.drills.context import DrillContext, DrillResult
 from lab.drills.helpers.host_faults import host_is_mended, network_fails
-from lab.drills.helpers.restore_setup import MARKS, with_lines
 from lab.drills.helpers.setup import Groundwork, as_it_is
 from lab.drills.helpers.stolen_token import run_in
 from lab.drills.workers.false_alarms import Findings, false_alarm
@@ -32,7 +31,7 @@ def marking(before: Groundwork = as_it_is) -> Groundwork:
 
     @contextmanager
     def groundwork(cluster: Cluster, witness: Witness) -> Iterator[None]:
-        with with_lines(MARKS)(cluster, witness), before(cluster, witness):
+        with before(cluster, witness):
             for item in cluster.query("said"):
                 if item["sk"]["S"].startswith(("undone#", "hosts")):
                     key = {"pk": item["pk"], "sk": item["sk"]}

@@ -6,11 +6,9 @@ from collections.abc import Mapping, Sequence
 from ipaddress import IPv4Network
 from typing import Any
 
-from functions.settings import FREQUENT_SNAPSHOTS
 from regrow.aws.lookups import if_allowed
 from regrow.aws.way_out import (
     CALLED_BY_FUNCTIONS,
-    lack_s3_endpoint,
     refuse_closed_subnets,
     refuse_vpc_without_dns,
 )
@@ -19,6 +17,7 @@ from regrow.basics.progress import Say
 from regrow.cluster.file.addresses import SERVICES, wrong_addresses
 from regrow.cluster.file.cluster_spec import ClusterSpec
 from regrow.cluster.file.workloads import OFF
+from regrow.deploy.frequent_snapshots import where_affordable
 
 
 def check_subnets(
@@ -44,6 +43,9 @@ def check_subnets(
         raise DeploymentError("; ".join(wrong))
     with if_allowed(say):
         services = CALLED_BY_FUNCTIONS if current else called_services(description)
+        if "SurviveZones" not in description.cluster:
+            # A default must not refuse a cluster, so `account_warnings` names this endpoint.
+            services -= {"arc-zonal-shift"}
         refuse_closed_subnets(description.subnets, vpc["VpcId"], ec2, services)
     with if_allowed(say):
         refuse_vpc_without_dns(vpc["VpcId"], ec2)
@@ -56,7 +58,7 @@ def called_services(description: ClusterSpec) -> frozenset[str]:
     `ec2messages` is left out, because newer regions lack it and the SSM Agent can do without.
     """
     services = CALLED_BY_FUNCTIONS | {"monitoring", "s3", "ssmmessages"}
-    if description.cluster.get("SurviveZones") == "true":
+    if description.survives_zones:
         services |= {"arc-zonal-shift"}
     if description.workloads.repositories:
         services |= {"ecr.api", "ecr.dkr"}
@@ -66,18 +68,7 @@ def called_services(description: ClusterSpec) -> frozenset[str]:
 
 
 def affordable_settings(description: ClusterSpec, ec2: Any, warn: Say) -> dict[str, str]:
-    """Leave out frequent snapshots if their traffic would cost far more than their storage."""
-    settings, subnets = dict(description.settings), description.subnets
-    if subnets and FREQUENT_SNAPSHOTS in settings:
-        with if_allowed(warn):
-            if lack_s3_endpoint(subnets, vpc_of(subnets, ec2)["VpcId"], ec2):
-                del settings[FREQUENT_SNAPSHOTS]
-                warn(
-                    f"Regrow ignores {FREQUENT_SNAPSHOTS} and takes only the regular snapshots, "
-                    "because network.subnets lack a gateway endpoint for S3. Add one, which is "
-                    "free, and run `regrow create` again."
-                )
-    return settings
+    return where_affordable(description.settings, description.subnets, ec2, warn)
 
 
 def vpc_of(subnets: Sequence[str], ec2: Any) -> dict[str, str]:

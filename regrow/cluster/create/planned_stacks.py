@@ -91,7 +91,7 @@ def _planned(
     """
     parameters = {**defaults(template), "ClusterName": description.name}
     shared = {
-        "SurviveZones": description.cluster.get("SurviveZones", "false"),
+        "SurviveZones": "true" if description.survives_zones else "false",
         # Launch templates and endpoints get no tags from their stack. Only a trial needs them, and
         # for another cluster they would make a new version that outdates all machines.
         "Trial": "yes" if description.rules.tags.get(trial_names.TAG) == description.name else "no",

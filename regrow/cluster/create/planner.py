@@ -154,7 +154,7 @@ class Creation:
         """Yield the permissions that an update needs beyond those of the installed version."""
         spec, key, formation = self.spec, self.secrets_key, self.session.client("cloudformation")
         yield from key.needs()
-        yield from new_default_needs(key.previous)
+        yield from new_default_needs(key.previous, spec.settings, shifts=spec.survives_zones)
         settings = key.previous.settings | spec.settings
         yield from TokenReaders(key.previous, settings, key.key).needs()
         bucket = standing(names.stack(spec.name, "snapshots"), formation)

@@ -14,6 +14,7 @@ from regrow.aws import names
 from regrow.aws.groups import control_planes, group_named
 from regrow.aws.kms_keys import own_alias
 from regrow.aws.lookups import if_allowed
+from regrow.aws.stack import parameters_of, standing
 from regrow.basics.changes import Action, Change
 from regrow.basics.errors import DeploymentError
 from regrow.basics.progress import Progress
@@ -21,7 +22,12 @@ from regrow.cluster.create.cost import monthly_cost
 from regrow.cluster.create.given_subnets import affordable_settings
 from regrow.cluster.create.planner import Creation
 from regrow.cluster.create.prices import PriceList
-from regrow.cluster.create.warnings import account_warnings, expiry_warnings, warnings_about
+from regrow.cluster.create.warnings import (
+    account_warnings,
+    expiry_warnings,
+    warnings_about,
+    zone_default_notes,
+)
 from regrow.cluster.file.cluster_spec import ClusterSpec
 from regrow.deploy.secret_readers import exposures
 
@@ -75,6 +81,8 @@ class Preview:
         found += account_warnings(spec, checked, session)
         affordable_settings(spec, session.client("ec2"), found.append)
         if not checked.new:
+            stack = standing(names.stack(spec.name, "cluster"), session.client("cloudformation"))
+            found += zone_default_notes(spec, parameters_of(stack or {}))
             found += expiry_warnings(spec.name, session.client("dynamodb"), datetime.now(UTC))
             found += self._secret_warnings()
         # Several checks report the same denied call. EC2 ends each denial with another code.

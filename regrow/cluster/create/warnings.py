@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping
 from datetime import datetime
 from math import ceil
 from typing import Any
@@ -82,6 +82,21 @@ def account_warnings(spec: ClusterSpec, checked: Checked, session: Any) -> list[
         checks = concurrency_checks(session.client("lambda"))
         found += [f"{one.text} To ask for more: {one.fix}" for one in checks if one.fix]
     return found
+
+
+def zone_default_notes(spec: ClusterSpec, deployed: Mapping[str, str]) -> list[str]:
+    """Return a note if the default enables zonal shifts. `deployed` is of the cluster's stack."""
+    is_by_default = spec.survives_zones and "SurviveZones" not in spec.cluster
+    if not is_by_default or deployed.get("SurviveZones") != "false":
+        return []
+    price = "That is free."
+    if spec.network.get("WayOut") == "endpoints":
+        price = "Its VPC endpoint costs 7.30 USD a month in each zone."
+    return [
+        "survive_zones is now on by default. If a zone is impaired, Regrow shifts the groups and "
+        f"the API away from it, and other zones replace its workers. {price} To keep the old "
+        "behaviour, write survive_zones = false into the cluster file."
+    ]
 
 
 def ebs_key_warnings(ec2: Any, kms: Any) -> list[str]:

@@ -186,6 +186,12 @@ class ClusterSpec:
         return wanted_tags(self.name, self.workers[group]) if group in self.autoscaled else {}
 
     @property
+    def survives_zones(self) -> bool:
+        """A fixed address ties the API to one zone, so the default does not apply then."""
+        default = "false" if self.cluster.get("ApiAddress") else "true"
+        return self.cluster.get("SurviveZones", default) == "true"
+
+    @property
     def manifests(self) -> tuple[Source, ...]:
         """All manifests, in the order in which they are applied."""
         return (self.pod_network.source, *self.add_ons) if self.pod_network else self.add_ons

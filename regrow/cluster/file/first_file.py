@@ -28,13 +28,8 @@ name = "{name}"
 kubernetes = "{kubernetes}"
 
 # If etcd loses its quorum, restore it from a control plane that has survived, or else from the
-# newest snapshot. With "survivor", a snapshot needs `regrow restore`. With "ask", both do.
+# newest snapshot. By default, a snapshot needs `regrow restore`. With "ask", both do.
 restore = "snapshot"
-# Save the keys of the certificate authorities, without which no snapshot helps once all control
-# planes are gone. This adds a KMS key for about $1 a month.
-back_up_authorities = true
-# If a zone is impaired, shift away from it, and let other zones replace its workers.
-survive_zones = true
 # Let pods have IAM roles. This publishes the cluster's public key in a bucket of its own.
 pod_identity = "{pod_identity}"
 
@@ -52,8 +47,6 @@ instance_type = "{instance_type}"
 # One for each zone, so that a pod whose volume is tied to a zone finds a worker there.
 count = 3
 instance_types = ["{instance_type}"]
-# If a worker is Ready but starts no pods, drain and reboot it. If that does not help, replace it.
-conditions = {{ NoPodSandbox = "reboot=600 replace" }}
 
 [pod_network]
 name = "flannel"
@@ -74,27 +67,6 @@ url = "{policies_url}"
 sha256 = "{policies_sha256}"
 # A cluster that runs, or that comes from a backup, may have policies that nothing has enforced yet.
 new_clusters_only = true
-
-[settings]
-# Mark the pods of a host as not Ready if it answers no probe for five seconds.
-REGROW_MARK_PODS = "yes"
-# Replace a worker at once if it answers nothing and fails EC2's status checks.
-REGROW_FAST_REPLACE = "yes"
-# Also repair a worker that fails briefly, but again and again.
-REGROW_REPAIR_FLAPPING = "yes"
-# Before a reboot or a replacement, save the end of the machine's journals in the cluster's bucket.
-REGROW_SAVE_JOURNALS = "yes"
-# If a machine must end and a PodDisruptionBudget still holds a pod, delete the pod in time for its
-# grace period.
-REGROW_DRAIN_OVERDUE = "delete-in-time"
-# Let a renewal cordon and drain a worker whose PodDisruptionBudget opens only during a drain.
-REGROW_RENEW_DRAIN_FIRST = "yes"
-# Take a snapshot of etcd each minute. A large database lengthens this interval.
-REGROW_FREQUENT_SNAPSHOT_S = "60"
-# If EC2 has terminated most control planes and the data is fresh, restore after this many seconds.
-REGROW_RESTORE_WAIT_S = "10"
-# Prove each day that a restore works: one control plane restores the newest snapshot beside etcd.
-REGROW_REHEARSE = "yes"
 """
 
 

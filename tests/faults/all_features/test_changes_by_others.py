@@ -32,14 +32,14 @@ from tests.model.fakes import outside_of
 from tests.model.worlds import a_cluster, add_group, launch, name_after_address
 
 
-@pytest.mark.parametrize(("repair", "option"), [(False, ""), (True, " --repair")])
-def test_a_lost_hook_causes_one_alert_with_the_command_that_keeps_the_stage(repair, option):
+@pytest.mark.parametrize("repair", [False, True])
+def test_a_lost_hook_causes_one_alert_with_the_command_that_keeps_the_stage(repair):
     world = healed(repair=repair)
     assert shown(world, BY_GROUP) == []
     world.hooks[WORKERS] = ()
     sweep(world, 50, BY_GROUP)
     (text,) = alerts(world, "group-setup")
-    assert text.endswith(f"run: regrow heal {WORKERS}{option}")
+    assert text.endswith(f"run: regrow heal {WORKERS}")
     assert shown(world, BY_GROUP) == [text]
     world.hooks[WORKERS] = (TERMINATES,)
     assert shown(world, BY_GROUP) == []
@@ -66,7 +66,7 @@ def test_a_lost_launch_hook_is_shown_if_the_group_holds_launches():
     world = healed()
     change_group(world, tags=tags_of(CLUSTER) | tags_to_heal(repair=False, hold_launches=True))
     (text,) = shown(world, BY_GROUP)
-    assert text.endswith(f"run: regrow heal {WORKERS} --hold-launches")
+    assert text.endswith(f"run: regrow heal {WORKERS}")
     world.hooks[WORKERS] = (TERMINATES, LAUNCHES)
     assert shown(world, BY_GROUP) == []
 
@@ -81,7 +81,7 @@ def test_a_load_balancer_that_lost_its_tag_causes_one_alert_with_the_command(tag
     sweep(world, 50, BY_GROUP)
     (text,) = alerts(world, "group-setup")
     assert text.startswith("web lacks the tag regrow:cluster=")
-    assert text.endswith(f"run: regrow heal {WORKERS} --repair")
+    assert text.endswith(f"run: regrow heal {WORKERS}")
     assert shown(world, BY_GROUP) == [text]
     del world.load_balancer_tags["web"]
     assert shown(world, BY_GROUP) == []
@@ -100,7 +100,8 @@ def test_a_lost_tag_of_heal_causes_one_alert_with_the_command(lost):
     sweep(world, 4, BY_GROUP)
     (text,) = alerts(world, "group-setup")
     assert lost in text
-    assert text.endswith(f"run: regrow heal {WORKERS}")
+    option = "" if lost == MODE_TAG else " --no-repair"
+    assert text.endswith(f"run: regrow heal {WORKERS}{option}")
 
 
 def test_the_command_for_a_lost_role_survives_any_name_of_a_group():

@@ -126,7 +126,7 @@ def _is_known(worker: int, scene: Scene) -> bool:
 
 def _comes_in_time(event: Event, scene: Scene) -> bool:
     """Return whether Regrow can have the successor Ready before the pods must leave."""
-    is_retired = event.kind is Kind.RETIREMENT and scene.settings != "defaults"
+    is_retired = event.kind is Kind.RETIREMENT and scene.settings != "off"
     return not scene.is_sold_out and (
         event.kind is Kind.REPLACE
         or (event.kind is Kind.SPOT and scene.joins_s <= 30)
@@ -156,7 +156,7 @@ def _has_places(worker: int, scene: Scene) -> bool:
 def _successors_suffice(event: Event, scene: Scene) -> bool:
     """Return whether each successor can run whatever its old worker may have by then."""
     pool, workers = scene.workers[event.worker].pool, _workers_of(event, scene)
-    drains_first = scene.settings == "init"
+    drains_first = scene.settings != "off"
     is_bound = any(
         one.spreads
         or one.opts_out

@@ -42,11 +42,11 @@ LAUNCHES_IN, REBOOTS_IN = 25 * SECOND, 75 * SECOND
 NODE_GONE_IN, NOTICED_IN = 30 * SECOND, MINUTE
 ANNOUNCED = 15 * MINUTE
 CONDITION = "AcceleratedHardwareReady"
-_OF_INIT = {"FAST_REPLACE", "REPAIR_FLAPPING", "RENEW_DRAIN_FIRST"}
+_SWITCHES = ("FAST_REPLACE", "REPAIR_FLAPPING", "RENEW_DRAIN_FIRST", "MARK_PODS", "SAVE_JOURNALS")
 
 
 def variables_of(scene: Scene) -> dict[str, str]:
-    chosen = {f"REGROW_{name}": "yes" for name in _OF_INIT if scene.settings == "init"}
+    chosen = {f"REGROW_{name}": "no" for name in _SWITCHES if scene.settings == "off"}
     follows_advice = any(one.kind is Kind.REBALANCE for one in scene.events)
     return chosen | ({"REGROW_REBALANCE": "drain"} if follows_advice else {})
 
@@ -54,7 +54,7 @@ def variables_of(scene: Scene) -> dict[str, str]:
 def tags_of(scene: Scene) -> dict[str, str]:
     tags = {JOINS_TAG: "by-itself", f"regrow:condition:{CONDITION}": "after=0 reboot=600 replace"}
     tags |= tags_to_heal(repair=True, hold_launches=True) if scene.settings == "repair" else {}
-    tags |= node_faults.OF_INIT if scene.settings == "init" else {}
+    tags |= {"regrow:condition:NoPodSandbox": "none"} if scene.settings == "off" else {}
     return tags | ({LOCAL_VOLUMES_TAG: "disposable"} if scene.is_disposable else {})
 
 

@@ -100,12 +100,12 @@ class Event:
 
 @dataclass(frozen=True)
 class Scene:
-    """`settings` is "defaults", "repair" or "init"."""
+    """`settings` is "defaults", "repair" for `heal --repair`, or "off" without optional parts."""
 
     workers: tuple[Worker, ...]
     workloads: tuple[Workload, ...] = ()
     events: tuple[Event, ...] = ()
-    settings: str = "init"
+    settings: str = "defaults"
     has_autoscaler: bool = False
     is_sold_out: bool = False
     is_disposable: bool = False
@@ -159,7 +159,7 @@ def scene_of(seed: int) -> Scene:
     luck = Random(seed)  # noqa: S311
     scene = Scene(
         tuple(_workers(luck)),
-        settings=luck.choice(["defaults", "repair", "init", "init"]),
+        settings=luck.choice(["off", "repair", "defaults", "defaults"]),
         has_autoscaler=luck.random() < 0.15,
         is_sold_out=luck.random() < 0.1,
         is_disposable=luck.random() < 0.1,
@@ -247,7 +247,7 @@ def _workload(name: str, scene: Scene, luck: Random, rarity: int) -> Workload:
 def _events(scene: Scene, luck: Random) -> tuple[Event, ...]:
     """Two events have different workers. They may have one cause, which may reach a third."""
     kinds = [*Kind, Kind.SPOT, Kind.AWS_REBOOT, Kind.RENEWAL, Kind.CONDITION, Kind.NO_SANDBOX]
-    if scene.settings != "init":
+    if scene.settings == "off":
         kinds = [kind for kind in kinds if kind not in (Kind.FLAPPING, Kind.NO_SANDBOX)]
     workers = luck.sample(range(len(scene.workers)), len(scene.workers))
     first = Event(luck.choice(kinds), workers.pop(), luck.random() < 0.6)

@@ -35,7 +35,7 @@ from tests.faults.helpers.control_planes import (
     until_rest,
 )
 from tests.faults.helpers.driving import at, one_pass, run_for, run_to_end, with_another_pass_at
-from tests.model.builders import CLUSTER, NOW, ONE, SETTINGS, machine, pause, said
+from tests.model.builders import CLUSTER, NOW, ONE, ONLY_ASKED, SETTINGS, machine, pause, said
 from tests.model.etcds import address, etcd_member, unstarted
 from tests.model.fakes import outside_of
 from tests.model.fakes.commands import FakeCommands
@@ -368,7 +368,7 @@ def test_a_replacement_joins_while_another_lifecycle_hook_keeps_the_dead_machine
 @pytest.mark.slow
 def test_two_dead_control_planes_of_three_cause_one_alert_that_names_the_run_book() -> None:
     world = a_death(3, FIRST, SECOND)
-    run_for(world, timedelta(minutes=20))
+    run_for(world, timedelta(minutes=20), settings=ONLY_ASKED)
     assert effects_on_control_planes(world) == []
     assert world.cases == {}
     ((alert, text),) = [told for told in world.alerts if told[0] != "sweep-stopped"]
@@ -380,7 +380,7 @@ def test_two_dead_control_planes_of_three_cause_one_alert_that_names_the_run_boo
 
 def test_healing_continues_when_etcd_has_a_quorum_again() -> None:
     world = a_death(3, FIRST, SECOND)
-    run_for(world, FEW)
+    run_for(world, FEW, settings=ONLY_ASKED)
     world.instances[SECOND] = replace(
         world.instances[SECOND], state=InstanceState.RUNNING, address=address(0xC2)
     )
@@ -388,14 +388,14 @@ def test_healing_continues_when_etcd_has_a_quorum_again() -> None:
     listed_as(world, SECOND, "InService")
     # Remove the replacement that the group launched for SECOND.
     leave_group(world, replacements(world)[-1])
-    run_for(world, timedelta(minutes=8))
+    run_for(world, timedelta(minutes=8), settings=ONLY_ASKED)
     assert_whole(world)
 
 
 @pytest.mark.slow
 def test_the_last_control_plane_is_never_taken_out_of_etcd() -> None:
     world = a_death(1)
-    run_for(world, timedelta(minutes=15))
+    run_for(world, timedelta(minutes=15), settings=ONLY_ASKED)
     assert effects_on_control_planes(world) == []
     assert world.etcd
     assert world.alerts != []
@@ -403,7 +403,7 @@ def test_the_last_control_plane_is_never_taken_out_of_etcd() -> None:
 
 def test_a_dead_control_plane_of_two_is_left_alone_because_one_is_no_majority() -> None:
     world = a_death(2)
-    run_for(world, timedelta(minutes=15))
+    run_for(world, timedelta(minutes=15), settings=ONLY_ASKED)
     assert effects_on_control_planes(world) == []
     assert len(world.etcd) == 2
     assert [alert for alert, _ in world.alerts].count("etcd-quorum-lost") == 1
@@ -863,7 +863,7 @@ def test_a_dead_etcd_whose_pod_seems_ready_is_reported_by_the_half_hourly_check(
     assert one
     world.etcd[one] = replace(world.etcd[one], responds=False)
     looks_ready(world)
-    run_for(world, timedelta(minutes=3))
+    run_for(world, timedelta(minutes=3), settings=ONLY_ASKED)
     assert [alert for alert, _ in world.alerts] == ["etcd-unhealthy"]
 
 
@@ -958,7 +958,9 @@ def test_the_alert_stays_urgent_if_a_quorum_confirms_the_members_but_fewer_answe
 
     ports = replace(outside_of(world), commands=BusyMembers(world, "commands"))
     for _ in range(4):
-        run_control_plane_pass(ReconcileRequest(LINE, "a test"), ports, SETTINGS, lambda: world.now)
+        run_control_plane_pass(
+            ReconcileRequest(LINE, "a test"), ports, ONLY_ASKED, lambda: world.now
+        )
         world.now += timedelta(minutes=1)
     ((alert, text),) = world.alerts
     assert alert == "etcd-unhealthy"

@@ -13,9 +13,9 @@ from tests.faults.helpers.operator_actions import change_group
 from tests.faults.helpers.protected import HEAL, Protected
 from tests.faults.helpers.restores import (
     ASK,
+    DEFAULTS,
     FIRST,
     MINUTE,
-    OF_INIT,
     SECOND,
     SNAPSHOT,
     THIRD,
@@ -73,7 +73,7 @@ def test_a_lost_quorum_ends_regrows_suspension_of_launches(machines, has_tag):
 
 
 def test_a_suspension_does_not_keep_the_cluster_small_after_a_quick_restore_on_a_survivor():
-    cluster = with_suspended_launches(settings_with("survivor", **OF_INIT))
+    cluster = with_suspended_launches(settings_with("survivor", **DEFAULTS))
     cluster.lose(FIRST, SECOND)
     cluster.run(10 * MINUTE)
     assert cluster.lacks() is None

@@ -4,6 +4,8 @@ from dataclasses import replace
 
 import pytest
 
+from functions.control_planes.upkeep.rules import renewal_due_at
+from functions.domain.etcd.upkeep import YEAR, Certificate, Report
 from functions.errors import ConfigurationError, RetryableError
 from regrow.texts import certificates_text, status_text
 from tests.faults.helpers.control_planes import DAY, expiring
@@ -25,6 +27,7 @@ from tests.faults.helpers.restores import (
     Cluster,
     settings_with,
 )
+from tests.model.builders import NOW
 from tests.model.world import Crash
 
 RENEW = "renew-certificates"
@@ -188,8 +191,10 @@ def test_a_missing_document_causes_an_alert_after_an_hour():
 
 
 @pytest.mark.parametrize(("days", "warned"), [(61, False), (59, True)])
-def test_a_protected_cluster_is_warned_and_renewed_only_if_its_owner_allows_it(days, warned):
-    cluster = expiring(Protected.at(HEAL), days)
+def test_a_protected_cluster_is_only_warned_while_its_owner_forbids_renewals(days, warned):
+    cluster = Protected.at(HEAL)
+    cluster.drive.settings = installed("heal", REGROW_RENEW_CERTIFICATES="no")
+    expiring(cluster, days)
     cluster.world.upkeep.fill(cluster.world, size=0.9, data=0.1)
     cluster.run(3 * MINUTE)
     assert alerts_in_status(cluster) == ["certificates-expire"] * warned
@@ -202,6 +207,25 @@ def test_a_protected_cluster_is_warned_and_renewed_only_if_its_owner_allows_it(d
     come_back_after(cluster, 70 * MINUTE)
     cluster.run(4 * MINUTE)
     assert [task for task, _ in tasks(cluster)] == ["defragment"] * 3 + [RENEW] * 3
+
+
+@pytest.mark.parametrize(("has_ca_keys", "renewals"), [(True, 3), (False, 0)])
+def test_a_protected_cluster_is_renewed_by_default_unless_its_ca_is_external(has_ca_keys, renewals):
+    cluster = Protected.at(HEAL)
+    cluster.world.upkeep.has_ca_keys = has_ca_keys
+    expiring(cluster, 59).run(6 * MINUTE)
+    assert [task for task, _ in tasks(cluster)] == [RENEW] * renewals
+    if not has_ca_keys:
+        assert "external CA" in cluster.text_of("certificates-expire")
+
+
+@pytest.mark.parametrize(("size", "days"), [(1, 30), (2, 30), (3, 121)])
+def test_fewer_than_three_protected_control_planes_are_renewed_only_in_the_last_days(size, days):
+    certificate = Certificate("apiserver.crt", NOW - YEAR, NOW)
+    report = Report(certificate, has_ca_keys=True)
+    assert (NOW - renewal_due_at(report, size, HEAL.policy)).days == days
+    asked = installed("heal", REGROW_RENEW_CERTIFICATES="yes").policy
+    assert (NOW - renewal_due_at(report, size, asked)).days == 121
 
 
 def test_expired_certificates_are_named_and_cause_no_restore():

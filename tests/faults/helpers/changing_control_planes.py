@@ -27,7 +27,7 @@ from tests.faults.helpers.control_planes import (
 )
 from tests.faults.helpers.driving import Story
 from tests.faults.helpers.driving import run_for as run_at_once
-from tests.model.builders import SETTINGS, machine
+from tests.model.builders import ONLY_ASKED, SETTINGS, machine
 from tests.model.etcds import address
 from tests.model.world import World
 from tests.model.worlds import CONTROL_PLANES, a_cluster, kill, listed_as
@@ -36,12 +36,12 @@ MINUTE = timedelta(minutes=1)
 NEW = {machine(0xD0 + number) for number in range(0x20)}
 
 
-def run_for(world: World, duration: timedelta) -> None:
+def run_for(world: World, duration: timedelta, settings=SETTINGS) -> None:
     """Let time pass, with each pass over all control planes as slow as on real machines.
 
     Other reconcile requests then have to wait in the queue.
     """
-    run_at_once(world, duration, line_takes=timedelta(seconds=3))
+    run_at_once(world, duration, settings=settings, line_takes=timedelta(seconds=3))
 
 
 def two_leave() -> World:
@@ -129,7 +129,7 @@ def two_of_three_die() -> World:
 
 
 def nothing_is_touched(world: World) -> None:
-    run_for(world, 4 * MINUTE)
+    run_for(world, 4 * MINUTE, ONLY_ASKED)
     assert effects_on_control_planes(world) == []
     assert {member.name for member in world.etcd.values()} == {FIRST, SECOND, THIRD}
     assert "etcd-quorum-lost" in [alert for alert, _ in world.alerts]

@@ -22,7 +22,7 @@ from tests.model.worlds import CONTROL_PLANES, a_cluster
 
 MINUTE = timedelta(minutes=1)
 RULES = {f"regrow:condition:{one}": "after=0 reboot=300 replace" for one in (NO_SANDBOX, DRIFT)}
-OF_INIT = {f"regrow:condition:{NO_SANDBOX}": "reboot=600 replace"}
+NO_RULE = {f"regrow:condition:{NO_SANDBOX}": "none"}
 OF_MANUAL = {f"regrow:condition:{DRIFT}": "after=300 reboot=600 replace"}
 BROKEN_PLUGIN = 'Failed to create pod sandbox: plugin type="flannel" failed (add): no subnet.env'
 FORWARDING = "net.ipv4.ip_forward is 0, but was 1 after the join"

@@ -29,24 +29,26 @@ from tests.model.worlds import API_TARGET_GROUP, CONTROL_PLANES, a_cluster, kill
 FIRST, SECOND, THIRD, FOURTH, FIFTH = (machine(0xC1 + number) for number in range(5))
 MINUTE = timedelta(minutes=1)
 _RECOVERS_WITHIN = timedelta(hours=1)
+_OFF = {
+    "REGROW_FREQUENT_SNAPSHOT_S": "none",
+    "REGROW_RESTORE_WAIT_S": "120",
+    "REGROW_REPAIR_FLAPPING": "no",
+    "REGROW_RENEW_DRAIN_FIRST": "no",
+    "REGROW_REHEARSE": "no",
+    "REGROW_SAVE_JOURNALS": "no",
+}
 
 
 def settings_with(restore: str, **others: str) -> Settings:
+    """Return settings with the parts in `_OFF` disabled. `**DEFAULTS` enables them all."""
     chosen = {"REGROW_RESTORE": restore, "REGROW_AUTHORITIES_KEY": "alias/regrow-drill"}
     chosen["REGROW_BACK_UP_AUTHORITIES"] = "yes"
-    return Settings.from_env(ENVIRONMENT | chosen | others)
+    return Settings.from_env(ENVIRONMENT | _OFF | chosen | others)
 
 
 ASK, SURVIVOR, SNAPSHOT = map(settings_with, ("ask", "survivor", "snapshot"))
-OF_INIT = {
-    "REGROW_FREQUENT_SNAPSHOT_S": "60",
-    "REGROW_RESTORE_WAIT_S": "10",
-    "REGROW_DRAIN_OVERDUE": "delete-in-time",
-    "REGROW_REPAIR_FLAPPING": "yes",
-    "REGROW_RENEW_DRAIN_FIRST": "yes",
-    "REGROW_REHEARSE": "yes",
-    "REGROW_SAVE_JOURNALS": "yes",
-}
+# An empty variable counts as not set.
+DEFAULTS = dict.fromkeys(_OFF, "")
 
 
 @dataclass
@@ -205,7 +207,7 @@ def _is_of_a_first_worker(whom: str) -> bool:
 
 
 HOUR = timedelta(hours=1)
-INIT = settings_with("snapshot", **OF_INIT)
+INIT = settings_with("snapshot", **DEFAULTS)
 
 
 def running(settings=INIT, size=3):

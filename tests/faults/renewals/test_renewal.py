@@ -40,7 +40,7 @@ from tests.faults.helpers.renewals import (
     outdated_cluster,
     with_held_worker,
 )
-from tests.model.builders import CLUSTER, SETTINGS, WORKERS, machine
+from tests.model.builders import CLUSTER, SETTINGS, WAITS_FOR_PDBS, WORKERS, machine
 from tests.model.fakes import desk_of
 from tests.model.world import Call, InstanceRefresh
 from tests.model.worlds import add_group, add_worker, kill
@@ -191,7 +191,7 @@ def test_a_failed_renewal_stays_stopped_until_a_command_or_a_new_template() -> N
 
 
 def test_a_budget_that_allows_no_eviction_is_named_and_delays_the_start() -> None:
-    scene = outdated_cluster()
+    scene = outdated_cluster(settings=WAITS_FOR_PDBS)
     scene.world.budgeted.add("web-2")
     scene.request()
     scene.run(minutes(15))
@@ -204,7 +204,7 @@ def test_a_budget_that_allows_no_eviction_is_named_and_delays_the_start() -> Non
 
 @pytest.mark.slow
 def test_a_budget_is_checked_again_before_each_worker() -> None:
-    scene = with_held_worker(outdated_cluster())
+    scene = with_held_worker(outdated_cluster(settings=WAITS_FOR_PDBS))
     scene.world.budgeted.add("web-2")
     scene.successors_start = True
     scene.run(minutes(5))

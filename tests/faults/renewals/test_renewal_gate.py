@@ -43,7 +43,7 @@ from tests.faults.helpers.renewals import (
     with_held_worker,
 )
 from tests.faults.helpers.zones import A, B, C
-from tests.model.builders import SETTINGS, TARGET_GROUP, WORKERS, machine
+from tests.model.builders import SETTINGS, TARGET_GROUP, WAITS_FOR_PDBS, WORKERS, machine
 from tests.model.world import Crash
 from tests.model.worlds import CONTROL_PLANE, CONTROL_PLANES, add_group, add_worker
 
@@ -402,8 +402,8 @@ def test_protecting_the_worker_ends_its_drain():
     assert (scene.renewal.stage, scene.old_left()) == (Stage.FINISHED, [ONE])
 
 
-def test_without_the_setting_the_renewal_waits_and_its_alert_names_the_setting():
-    scene = with_operator(ONE, settings=SETTINGS)
+def test_with_the_setting_off_the_renewal_waits_and_its_alert_names_the_setting():
+    scene = with_operator(ONE, settings=WAITS_FOR_PDBS)
     scene.request()
     scene.run(minutes(1))
     come_back_after(scene, minutes(140))

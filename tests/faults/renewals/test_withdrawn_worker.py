@@ -8,13 +8,13 @@ from functions.errors import ConfigurationError
 from tests.faults.helpers.databases import NODE_LABEL, add_pod, add_volume, alert
 from tests.faults.helpers.operator_actions import change_group
 from tests.faults.helpers.renewals import minutes, outdated_cluster, with_held_worker
-from tests.model.builders import WORKERS
+from tests.model.builders import WAITS_FOR_PDBS, WORKERS
 
 pytestmark = pytest.mark.slow
 
 
 def withdrawn(kept_by, max_size):
-    scene = with_held_worker(outdated_cluster())
+    scene = with_held_worker(outdated_cluster(settings=WAITS_FOR_PDBS))
     change_group(scene, WORKERS, max_size=max_size)
     (new,) = scene.held()
     if kept_by == "a PDB":

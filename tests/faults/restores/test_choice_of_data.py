@@ -8,9 +8,9 @@ import pytest
 from functions.domain.etcd.restore import Obstacle, RemedyKind, Stage
 from tests.faults.helpers.operator_actions import command
 from tests.faults.helpers.restores import (
+    DEFAULTS,
     FIRST,
     MINUTE,
-    OF_INIT,
     SECOND,
     THIRD,
     Cluster,
@@ -18,7 +18,7 @@ from tests.faults.helpers.restores import (
 )
 from tests.model.worlds import CONTROL_PLANES
 
-INIT = settings_with("snapshot", **OF_INIT)
+INIT = settings_with("snapshot", **DEFAULTS)
 HOURLY = settings_with("snapshot")
 
 

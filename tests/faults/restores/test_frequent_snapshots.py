@@ -12,9 +12,9 @@ from functions.domain.objects.resources import InstanceState
 from functions.errors import PermanentError, RefusedError
 from tests.faults.helpers.operator_actions import command
 from tests.faults.helpers.restores import (
+    DEFAULTS,
     FIRST,
     MINUTE,
-    OF_INIT,
     SECOND,
     SNAPSHOT,
     THIRD,
@@ -23,7 +23,7 @@ from tests.faults.helpers.restores import (
 )
 from tests.model.worlds import listed_as
 
-INIT = settings_with("snapshot", **OF_INIT)
+INIT = settings_with("snapshot", **DEFAULTS)
 ALL = (FIRST, SECOND, THIRD)
 
 

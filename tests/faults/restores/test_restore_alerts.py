@@ -22,7 +22,9 @@ from tests.model.worlds import a_cluster, kill
 AUTOMATIC = replace(
     SETTINGS,
     authorities_key="alias/backups",
-    policy=replace(SETTINGS.policy, restore=RestoreMode.SNAPSHOT),
+    policy=replace(
+        SETTINGS.policy, restore=RestoreMode.SNAPSHOT, restore_wait=timedelta(minutes=2)
+    ),
 )
 
 

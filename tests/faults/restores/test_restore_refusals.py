@@ -24,7 +24,7 @@ from tests.faults.helpers.restores import (
     Cluster,
     settings_with,
 )
-from tests.model.builders import CLUSTER, SETTINGS
+from tests.model.builders import CLUSTER, ONLY_ASKED
 from tests.model.disks import VERSIONS
 from tests.model.world import Call
 from tests.model.worlds import CONTROL_PLANES, kill, leave_group, listed_as
@@ -311,9 +311,9 @@ def test_a_survivor_with_an_old_image_blocks_the_restore() -> None:
 
 
 @pytest.mark.parametrize("loss", ["stopped", "broken hosts", "a survivor", "all"])
-def test_a_cluster_of_an_earlier_release_restores_nothing_by_itself(loss: str) -> None:
-    """Its settings have no REGROW_RESTORE, and its table has only a snapshot's key and time."""
-    cluster = Cluster.of(3, SETTINGS, old_image=True)
+def test_a_cluster_of_an_earlier_release_that_keeps_ask_restores_nothing(loss: str) -> None:
+    """Its table has only a snapshot's key and time."""
+    cluster = Cluster.of(3, ONLY_ASKED, old_image=True)
     cluster.world.snapshot_details.clear()
     cluster.world.disks.image_is_old = False
     cluster.world.disks.of[FIRST].is_old = False

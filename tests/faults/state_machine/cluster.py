@@ -25,7 +25,7 @@ from functions.domain.policy.stage_tags import tags_to_heal
 from tests.faults.helpers.node_faults import NodeFaults
 from tests.faults.helpers.protected import Script, installed, protect
 from tests.faults.helpers.renewals import IMAGE, OLD
-from tests.faults.helpers.restores import MINUTE, OF_INIT, settings_with
+from tests.faults.helpers.restores import DEFAULTS, MINUTE, settings_with
 from tests.faults.helpers.simulations import OTHERS, ZONES, readiness
 from tests.faults.helpers.zones import Outage
 from tests.faults.state_machine.auto_scaling import AutoScaling
@@ -98,7 +98,7 @@ class Cluster:
         self._limit_groups()
         self._add_surroundings()
         limits = {"REGROW_MAX_IN_FLIGHT": "2"} if self.flip("limited") else {}
-        limits |= {"REGROW_RENEW_DRAIN_FIRST": "yes"} if self.flip("drains first") else {}
+        limits |= {"REGROW_RENEW_DRAIN_FIRST": "yes" if self.flip("drains first") else "no"}
         limits |= OWN_PROFILES
         self.script = None
         if not spares_quorum and self.flip("protected"):
@@ -108,7 +108,7 @@ class Cluster:
             settings = installed("heal", "heal", **limits, **_UPKEEP)
         else:
             self.tag(CONTROL_PLANES, {API_LOAD_BALANCER_TAG: API_LOAD_BALANCER})
-            limits |= OF_INIT if self.flip("settings of init") else {}
+            limits |= DEFAULTS if self.flip("default settings") else {}
             settings = settings_with(
                 self.pick(["ask", "survivor", "snapshot"], "restore"), **limits
             )
@@ -185,9 +185,9 @@ class Cluster:
         self.hosts = Hosts(world, self.pick([0, 0, 2, 4], "minutes to boot") * MINUTE)
         self.autoscaler = Autoscaler(self) if self.flip("an autoscaler") else None
         self._expiry = Expiry(world)
-        if self.flip("fast replace"):
+        if not self.flip("fast replace"):
             for name in world.groups:
-                self.tag(name, {FAST_REPLACE_TAG: "yes"})
+                self.tag(name, {FAST_REPLACE_TAG: "no"})
 
     def _add_workloads(self) -> None:
         world = self.world

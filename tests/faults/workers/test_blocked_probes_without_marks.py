@@ -1,4 +1,4 @@
-"""With default settings, Regrow learns once a minute which workers block its probes."""
+"""Without marks, Regrow learns once a minute which workers block its probes."""
 
 import pytest
 
@@ -9,7 +9,7 @@ PHASES = pytest.mark.parametrize("phase_s", range(0, 60, 7))
 
 
 def at_phase(phase_s):
-    world, drive = started()
+    world, drive = started(marks_pods=False)
     world.probes_take_time = True
     drive.run(phase_s * SECOND)
     return world, drive

@@ -9,7 +9,7 @@ import pytest
 
 from functions.domain.machine.facts import Pause
 from functions.domain.objects.resources import DRIFT, Condition, InstanceId
-from tests.faults.helpers.node_faults import FORWARDING, MINUTE, OF_INIT, OF_MANUAL, RULES, Scene
+from tests.faults.helpers.node_faults import FORWARDING, MINUTE, OF_MANUAL, RULES, Scene
 from tests.faults.helpers.renewals import outdated_cluster
 from tests.model.builders import NOW, ONE, WORKERS, machine
 from tests.model.worlds import CONTROL_PLANE, CONTROL_PLANES, add_group, add_worker
@@ -193,7 +193,7 @@ def test_drift_does_not_delay_the_repair_of_a_dead_host():
 @pytest.mark.slow
 def test_a_stale_drift_condition_is_reported_and_blocks_no_other_repair():
     """The agent has stopped repeating it, for example because its baseline is gone."""
-    scene = Scene(OF_INIT | OF_MANUAL)
+    scene = Scene(OF_MANUAL)
     world = scene.world
     old = NOW - 20 * MINUTE
     stale = Condition(DRIFT, "True", "Sysctl", "ip_forward is 0", old, old)
@@ -206,7 +206,7 @@ def test_a_stale_drift_condition_is_reported_and_blocks_no_other_repair():
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("tags", [OF_INIT, OF_INIT | OF_MANUAL], ids=["off", "rule"])
+@pytest.mark.parametrize("tags", [{}, OF_MANUAL], ids=["off", "rule"])
 def test_a_paused_machine_with_drift_blocks_no_other_repair(tags):
     scene = Scene(tags)
     world = scene.world

@@ -20,7 +20,7 @@ from tests.model.builders import ONE, TWO, WORKERS, pause
 from tests.model.world import Crash
 
 REPAIR = tags_to_heal(repair=True)
-BEFORE_UPGRADE = {key: value for key, value in REPAIR.items() if key != FAST_REPLACE_TAG}
+DISABLED = REPAIR | {FAST_REPLACE_TAG: "no"}
 REPLACED, TERMINATED = ("replace", ONE), ("terminate", ONE)
 
 
@@ -71,21 +71,22 @@ def test_a_node_with_volumes_is_kept_before_a_cloud_controller_can_delete_it():
     assert world.nodes[ONE].has_volumes_finalizer
 
 
-def test_the_setting_allows_it_in_a_group_without_the_tag():
-    world, drive = dying(BEFORE_UPGRADE, repair=RepairPolicy(fast_replace=True))
+def test_the_tag_allows_it_although_the_setting_does_not():
+    tags = REPAIR | {FAST_REPLACE_TAG: "yes"}
+    world, drive = dying(tags, repair=RepairPolicy(fast_replace=False))
     assert seconds_until(TERMINATED, world, drive) <= 5
 
 
 @pytest.mark.parametrize(
     ("tags", "repair", "skips_shutdown"),
     [
-        (BEFORE_UPGRADE, RepairPolicy(), False),
-        (REPAIR | {FAST_REPLACE_TAG: "no"}, RepairPolicy(fast_replace=True), False),
+        (REPAIR, RepairPolicy(fast_replace=False), False),
+        (DISABLED, RepairPolicy(), False),
         (REPAIR | {IMPAIRED_AFTER_TAG: "120"}, RepairPolicy(), True),
         (REPAIR, RepairPolicy(is_impaired_after_set=True), True),
     ],
 )
-def test_the_wait_stays_after_an_upgrade_and_if_the_operator_chose_it(tags, repair, skips_shutdown):
+def test_the_wait_stays_if_the_operator_chose_it(tags, repair, skips_shutdown):
     world, drive = dying(tags, repair=repair)
     assert 120 <= seconds_until(REPLACED, world, drive) <= 135
     assert (TERMINATED in world.effects) == skips_shutdown
@@ -163,7 +164,7 @@ def test_auto_scaling_ends_the_instance_if_the_shutdown_cannot_be_skipped(method
     assert world.violations == []
 
 
-@pytest.mark.parametrize(("tags", "is_quick"), [(REPAIR, True), (BEFORE_UPGRADE, False)])
+@pytest.mark.parametrize(("tags", "is_quick"), [(REPAIR, True), (DISABLED, False)])
 def test_status_checks_are_read_often_only_if_allowed_and_only_for_minutes(tags, is_quick):
     world, drive = started(tags=tags | {"regrow:repair-silent": "none"})
 

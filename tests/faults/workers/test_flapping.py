@@ -18,14 +18,15 @@ from functions.domain.policy.repair_policy import (
 from functions.domain.policy.stage_tags import tags_to_heal
 from tests.faults.helpers.driving import Drive
 from tests.faults.helpers.renewals import IMAGE, OLD
-from tests.faults.helpers.restores import OF_INIT, settings_with
+from tests.faults.helpers.restores import DEFAULTS, settings_with
 from tests.faults.helpers.unhealthy_workers import MINUTE, SECOND, flap, not_ready
 from tests.model.builders import NOW, ONE, SETTINGS, WORKERS, machine, pause
 from tests.model.worlds import CONTROL_PLANE, CONTROL_PLANES, a_cluster, serve
 
 ALLOWED = {REPAIR_FLAPPING_TAG: "yes"}
 GPU_RULE = {"regrow:condition:GpuReady:Xid": "after=600 reboot=900"}
-INIT = settings_with("snapshot", **OF_INIT)
+INIT = settings_with("snapshot", **DEFAULTS)
+NOT_REPAIRED = settings_with("ask", REGROW_REPAIR_FLAPPING="no")
 
 
 def silent(world, one, is_down, since):
@@ -102,7 +103,7 @@ def test_a_host_that_is_unreachable_again_and_again_counts_each_failure_once():
         world.unreachable = {one} if is_down else set()
 
     world = cluster()
-    run(world, unreachable, 15, leases=True)
+    run(world, unreachable, 15, leases=True, settings=NOT_REPAIRED)
     assert world.repair_records[ONE].flapping.failures == 4
     assert alerts(world) == ["node-flapping"]
 

@@ -11,9 +11,10 @@ from functions.domain.machine.sandboxes import NO_ADDRESSES, PodEvent
 from functions.domain.objects.resources import NO_SANDBOX, Pod
 from functions.domain.policy.policy import Mode
 from functions.domain.policy.repair_policy import CONDITIONS_TAG
+from functions.domain.policy.stage_tags import tags_to_heal
 from functions.errors import RetryableError
 from tests.faults.helpers.driving import at
-from tests.faults.helpers.node_faults import BROKEN_PLUGIN, MINUTE, OF_INIT, RULES, Scene
+from tests.faults.helpers.node_faults import BROKEN_PLUGIN, MINUTE, NO_RULE, RULES, Scene
 from tests.faults.helpers.operator_actions import command
 from tests.model.builders import ONE, SETTINGS, WORKERS, machine
 from tests.model.world import Crash
@@ -29,8 +30,9 @@ def broken(*arguments, **more):
     return scene
 
 
-def test_by_default_an_alert_has_the_kubelets_reason_and_nothing_changes():
-    scene = broken({})
+@pytest.mark.parametrize("tags", [NO_RULE, tags_to_heal(repair=False)], ids=["rule", "repair"])
+def test_if_its_repair_is_off_an_alert_has_the_kubelets_reason_and_nothing_changes(tags):
+    scene = broken(tags)
     scene.run(9)
     assert scene.alerts() == []
     scene.run(4)
@@ -187,7 +189,7 @@ def test_pods_that_fail_on_any_node_do_not_take_the_reboot_with_them(owners, rep
 
 
 def test_the_condition_outlasts_the_events_of_its_pods():
-    scene = broken({})
+    scene = broken(NO_RULE)
     scene.run(12)
     scene.world.warnings.clear()
     scene.run(2)
@@ -219,7 +221,7 @@ def test_a_rule_in_an_observed_group_does_not_silence_the_alert(mode):
 
 
 def test_status_shows_the_condition():
-    scene = broken({})
+    scene = broken(NO_RULE)
     scene.run(13)
     assert "no subnet.env" in str(command(scene, do="explain"))
 
@@ -251,7 +253,7 @@ def test_no_fault_at_any_new_call_loses_the_repair_or_leaves_a_cordon(fault):
 
 @pytest.mark.slow
 def test_two_daemonsets_that_fail_on_every_node_cost_no_machine():
-    scene = Scene(OF_INIT)
+    scene = Scene({})
     workers = [machine(number) for number in range(1, 6)]
     for one in workers:
         for owner in ("ds-a", "ds-b"):
@@ -262,7 +264,7 @@ def test_two_daemonsets_that_fail_on_every_node_cost_no_machine():
 
 @pytest.mark.slow
 def test_wrong_pods_that_return_to_the_rebooted_node_do_not_get_it_terminated():
-    scene = Scene(OF_INIT)
+    scene = Scene({})
     world = scene.world
 
     def each():
@@ -283,7 +285,7 @@ def test_wrong_pods_that_return_to_the_rebooted_node_do_not_get_it_terminated():
 @pytest.mark.slow
 @pytest.mark.parametrize(("workers", "broken"), [(20, 16), (60, 50)])
 def test_a_plugin_that_is_broken_on_most_nodes_of_a_large_group_causes_no_repair(workers, broken):
-    scene = Scene(OF_INIT, workers=workers)
+    scene = Scene({}, workers=workers)
     for number in range(1, broken + 1):
         scene.faults.break_plugin(machine(number))
     scene.run(20)
@@ -291,7 +293,7 @@ def test_a_plugin_that_is_broken_on_most_nodes_of_a_large_group_causes_no_repair
 
 
 def test_calico_without_free_addresses_causes_no_repair():
-    scene = Scene(OF_INIT)
+    scene = Scene({})
     scene.faults.break_plugin(
         ONE,
         'plugin type="calico" failed (add): failed to request IPv4 addresses: Assigned 0 out of 1 '
@@ -303,7 +305,7 @@ def test_calico_without_free_addresses_causes_no_repair():
 
 @pytest.mark.slow
 def test_a_launch_during_the_drain_does_not_reopen_the_broken_node():
-    scene = Scene(OF_INIT)
+    scene = Scene({})
     world = scene.world
     scene.faults.break_plugin(ONE)
     world.budgeted.add("web-1-0")
@@ -323,7 +325,7 @@ def test_a_launch_during_the_drain_does_not_reopen_the_broken_node():
 
 @pytest.mark.slow
 def test_unreadable_events_during_the_drain_leave_no_cordon():
-    scene = Scene(OF_INIT)
+    scene = Scene({})
     world = scene.world
     scene.faults.break_plugin(ONE)
     world.budgeted.add("web-1-0")

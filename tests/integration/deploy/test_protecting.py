@@ -201,7 +201,7 @@ def test_rehearsals_are_offered_and_stay_on_until_an_option_switches_them_off(us
     assert "rehearse a restore each day" in user.runs_as_planned("protect --rehearse")
     assert user.setting("REHEARSE") == {"yes"}
     assert NOTHING in user.computer.plan("protect")["plan"]
-    assert "REGROW_REHEARSE: yes -> not set" in user.runs_as_planned("protect --no-rehearse")
+    assert "REGROW_REHEARSE: yes -> no" in user.runs_as_planned("protect --no-rehearse")
 
 
 def test_heal_lets_regrow_remove_members_and_hold_launches(user: User) -> None:

@@ -59,7 +59,7 @@ class FakeService:
         impaired = min(silent_for, impaired_for) >= repair.impaired_after
         group = world.group_of(one) if world.member(one) else Group("", "", None, 0, (), ())
         node = world.node_of(one)
-        if group.tags.get(FAST_REPLACE_TAG) == "yes" and node and node.unreachable_since:
+        if group.tags.get(FAST_REPLACE_TAG) != "no" and node and node.unreachable_since:
             impaired = min(silent_for, impaired_for) > timedelta(0)
         # A flapping machine works at this moment. Its drain was judged when it began.
         signs = world.reports_a_fault(one) or (node and node.draining_for_reboot_since(world.now))

@@ -7,17 +7,11 @@ import pytest
 
 from regrow.basics.errors import DeploymentError
 from regrow.cluster.file.cluster_spec import parse_spec
-from regrow.cluster.file.first_file import first_file
 
 
 def read(lines):
     text = f'name = "mine"\nkubernetes = "1.36"\nworkers.a.count = 1\n{lines}'
     return parse_spec(tomllib.loads(text)).conditions
-
-
-def test_init_repairs_workers_that_start_no_pods_but_not_drift():
-    spec = parse_spec(tomllib.loads(first_file("mine", "1.36", "3")))
-    assert spec.conditions == {"workers.worker": {"NoPodSandbox": "reboot=600 replace"}}
 
 
 def test_control_planes_may_have_rules_and_a_type_may_have_a_domain():

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import json
 from collections.abc import Iterator
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from typing import Any
 
 import boto3
@@ -132,7 +132,7 @@ def test_an_existing_cluster_is_only_warned_of_endpoints_that_its_machines_lack(
         vpc.check()
     check_subnets(vpc.described(), vpc.ec2, print, {"ClusterName": "mine"})
     (warning,) = vpc.warnings()
-    assert warning.startswith("No endpoint of monitoring, s3, ssmmessages serves")
+    assert warning.startswith("No endpoint of arc-zonal-shift, monitoring, s3, ssmmessages")
 
 
 @pytest.mark.slow
@@ -278,9 +278,11 @@ def test_snapshots_stay_hourly_until_each_subnet_has_a_gateway_endpoint_for_s3(v
     usual = {"name": "mine", "image": "ami-1", "workers": {"worker": {}}, "settings": frequent}
     spec = parse_spec({**usual, "network": {"subnets": list(vpc.subnets)}})
     others = {"REGROW_AUTHORITIES_KEY": "alias/regrow-mine-backups"}
+    hourly, by_default = dict.fromkeys(frequent, "none"), replace(spec, settings={})
     warnings: list[str] = []
     for subnet in vpc.subnets:
-        assert affordable_settings(spec, vpc.ec2, warnings.append) == others
+        assert affordable_settings(by_default, vpc.ec2, print) == hourly
+        assert affordable_settings(spec, vpc.ec2, warnings.append) == others | hourly
         assert "lack a gateway endpoint for S3" in warnings.pop()
         table = vpc.ec2.create_route_table(VpcId=vpc.id)["RouteTable"]["RouteTableId"]
         vpc.ec2.associate_route_table(RouteTableId=table, SubnetId=subnet)
@@ -288,4 +290,5 @@ def test_snapshots_stay_hourly_until_each_subnet_has_a_gateway_endpoint_for_s3(v
             VpcId=vpc.id, ServiceName="com.amazonaws.us-east-1.s3", RouteTableIds=[table]
         )
     assert affordable_settings(spec, vpc.ec2, warnings.append) == others | frequent
+    assert affordable_settings(by_default, vpc.ec2, warnings.append) == {}
     assert warnings == []

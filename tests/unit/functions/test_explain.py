@@ -85,6 +85,7 @@ READS = {
     *("launches", "renewals", "renewal_requests", "seconds_until_unhealthy"),
     *("rehearsals", "regular_snapshots", "has_snapshot", "first_control_plane"),
     *("image_dates", "version", "drain", "volumes", "pods_selected_by"),
+    *("condition_record", "silent_hosts"),
 }
 
 

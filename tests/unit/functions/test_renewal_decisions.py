@@ -316,11 +316,12 @@ def test_a_new_worker_is_released_only_when_an_old_one_may_leave():
     released = replace(ATTEMPT, released=(SUCCESSOR,))
     assert (move.renewal.attempt, move.wake, move.again) == (released, (SUCCESSOR,), SOON)
     assert_is(workers.go_on(renewal(), released, ready), Stage.RUNNING, "chooses the next")
+    waits = replace(ready.policy, renew_drains_first=False)
     for found, words in [
         (with_group(ready, desired=2), "chooses the next"),
         (cleaning(ready), "cleans up"),
         (leaving(ready), f"drains {ONE}"),
-        (replace(ready, budgets=BUDGETS), "default/web"),
+        (replace(ready, budgets=BUDGETS, policy=waits), "default/web"),
         (with_node(ready, LEADER, ready=False), CONTROL_PLANES),
     ]:
         move = workers.go_on(renewal(), ATTEMPT, found)
