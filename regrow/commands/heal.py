@@ -13,12 +13,18 @@ from regrow.installation import Target
 
 
 @click.command()
-@click.argument("group")
-@click.option("--repair", is_flag=True, help="Also reboot and replace unhealthy machines.")
+@click.argument("groups", nargs=-1, metavar="[GROUP]...")
+@click.option("--all", "all_workers", is_flag=True, help="Heal all worker groups.")
+@click.option(
+    "--repair/--no-repair",
+    default=None,
+    help="Also reboot and replace unhealthy machines, or only report them. Default: as before, and "
+    "at first no.",
+)
 @click.option(
     "--repair-flapping",
     is_flag=True,
-    help="Also repair workers that fail briefly, but again and again. It needs --repair.",
+    help="Repair workers that fail briefly but often, even if you have disabled that before.",
 )
 @click.option(
     "--hold-launches",
@@ -28,7 +34,7 @@ from regrow.installation import Target
 @click.option(
     "--mark-pods",
     is_flag=True,
-    help="Also take the pods of a silent host out of their Services within seconds, in all groups.",
+    help="Mark the pods of a silent host in all groups, even if you have disabled that before.",
 )
 @click.option(
     "--zones",
@@ -38,14 +44,24 @@ from regrow.installation import Target
 @ask_first
 @of_a_cluster
 @with_context
-def heal(target: Target, group: str, confirmation: Confirmation, **parts: bool) -> None:
-    """Let Regrow act on one group. It shows what it would have done there until now.
+def heal(
+    target: Target,
+    groups: tuple[str, ...],
+    confirmation: Confirmation,
+    *,
+    all_workers: bool,
+    repair: bool | None,
+    **parts: bool,
+) -> None:
+    """Let Regrow act on groups. It shows what it would have done there until now.
 
-    Each option changes only its own part. Without an option, the command disables repair.
+    Each option changes only its own part, and all other parts stay as they are.
 
     A group of control planes, or the word `control-planes`, stands for all control planes. They
     need `regrow protect` first.
     """
+    if all_workers == bool(groups):
+        raise click.UsageError("Name one or more groups, or give --all, but not both.")
     from regrow.existing import healing
 
-    healing.heal(target, group, confirmation, **parts)
+    healing.heal(target, groups, confirmation, healing.Wishes(repair, **parts))

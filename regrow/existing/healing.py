@@ -1,4 +1,4 @@
-"""Let Regrow act on a group of an existing cluster, or only observe the group again.
+"""Let Regrow act on groups of an existing cluster, or only observe a group again.
 
 After `regrow install`, these commands also change the functions' mode, their rights and the group's
 hooks. After `regrow create` or `regrow deploy`, they only set the group's tag.
@@ -6,21 +6,31 @@ hooks. After `regrow create` or `regrow deploy`, they only set the group's tag.
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping, Sequence
+from collections import defaultdict
+from collections.abc import Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 from datetime import timedelta
 
 import click
 
 from functions.clients.autoscaling import AutoScalingClient
+from functions.domain.machine.silent_hosts import moves_pods
 from functions.domain.objects.lifecycle_hooks import (
     HOLD_LAUNCHES_TAG,
     HOOK_TIMEOUT_S,
     HOOKS_OF_HEAL,
 )
-from functions.domain.objects.resources import MODE_TAG, SURVIVE_ZONES_TAG, Group, Role
-from functions.domain.policy.policy import Mode, Protection
-from functions.domain.policy.repair_policy import REPAIR_FLAPPING_TAG, repair_policy_of
+from functions.domain.objects.resources import (
+    MODE_TAG,
+    NO_SANDBOX,
+    SURVIVE_ZONES_TAG,
+    Condition,
+    Group,
+    Role,
+)
+from functions.domain.policy.condition_rules import rule_applies
+from functions.domain.policy.policy import Mode, Policy, Protection
+from functions.domain.policy.repair_policy import REPAIR_FLAPPING_TAG, REPAIR_TAGS, repair_policy_of
 from functions.domain.policy.stage_tags import tags_to_heal
 from functions.settings import Settings
 from functions.stored_names import current_tags
@@ -50,6 +60,7 @@ from regrow.existing.owners import limits, stage_notes
 from regrow.existing.protecting import (
     ALL,
     AS_ROOT,
+    REHEARSES,
     document_changes,
     healed_control_planes,
     names_control_planes,
@@ -71,78 +82,82 @@ from regrow.texts import history_text
 
 _ONLY_REPORTS = "report unhealthy machines (with --repair it also reboots and replaces them)"
 _MARKS_EVERYWHERE = (
-    "Regrow will mark the pods of a silent host as not Ready in all groups that it heals. To end "
-    f"that: regrow settings set {MARK_PODS} no"
+    "Regrow will probe the workers every 5 s, and mark the pods of a silent host as not Ready, in "
+    "all groups that it heals. That costs about 3 USD a month. To end that: "
+    f"regrow settings set {MARK_PODS} no"
 )
 _SURVIVE_A_DEATH = 3
 
 
-def heal(
-    target: Target,
-    name: str,
-    confirmation: Confirmation,
-    *,
-    repair: bool,
-    hold_launches: bool,
-    zones: bool = False,
-    repair_flapping: bool = False,
-    mark_pods: bool = False,
-) -> None:
+@dataclass(frozen=True)
+class Wishes:
+    """What the user wants for a group beyond its healing. False leaves a part as it is.
+
+    With a `repair` of None, the group keeps its repair steps. A newly healed group without any
+    gets no repair.
+    """
+
+    repair: bool | None = None
+    hold_launches: bool = False
+    zones: bool = False
+    repair_flapping: bool = False
+    mark_pods: bool = False
+
+
+def heal(target: Target, names: Sequence[str], confirmation: Confirmation, wishes: Wishes) -> None:
+    """Heal the named groups, or without names all worker groups."""
     installation = target.installation()
     previous = read_previous(installation.cluster, target.account.session)
     if API_SERVER not in previous.settings:
-        if zones:
-            raise click.UsageError(
-                "--zones works only after `regrow install`. For a cluster with a file, write "
-                "survive_zones = true there."
-            )
-        if mark_pods:
-            raise click.UsageError(
-                f"--mark-pods works only after `regrow install`. Here, use the setting {MARK_PODS}."
-            )
-        if repair_flapping:
-            raise click.UsageError(
-                "--repair-flapping works only after `regrow install`. Here, use the setting "
-                f"REGROW_REPAIR_FLAPPING or the group's tag {REPAIR_FLAPPING_TAG}."
-            )
-        if repair or hold_launches:
-            raise click.UsageError(
-                "--repair and --hold-launches work only after `regrow install`. "
-                "Here, the group's own tags and hooks decide."
-            )
-        _tag_only(target, previous, name, Mode.HEAL, confirmation)
+        _refuse_without_install(wishes)
+        _tag_only(target, previous, names, Mode.HEAL, confirmation)
         return
     cluster = connect_cluster(target, previous)
-    if names_control_planes(cluster, name):
-        if repair_flapping:
-            raise click.UsageError("Regrow only reports control planes that flap.")
-        if mark_pods:
-            raise click.UsageError("Regrow marks only the pods of workers.")
-        plan = _plan_to_heal_control_planes(
-            cluster, repair=repair, hold_launches=hold_launches, zones=zones
-        )
-        confirmation.about(target.account, cluster.place).approve(plan)
-        carry_out(plan)
-        undo = follow_up("regrow", "observe", name)
-        click.echo(f"Regrow heals the control planes of {cluster.name}. To undo: {undo}")
-        return
-    group = cluster.installed_group(name)
-    plan = _plan_to_heal(
-        cluster,
-        group,
-        repair=repair,
-        hold_launches=hold_launches,
-        zones=zones,
-        flapping=repair_flapping,
-        mark_pods=mark_pods,
-    )
-    if name not in healed_groups(cluster):
+    wanted = dict.fromkeys(names or _worker_names(cluster.name, cluster.groups), wishes)
+    workers = [name for name in wanted if not names_control_planes(cluster, name)]
+    if workers:
+        of_control_planes = replace(wishes, repair_flapping=False, mark_pods=False)
+        wanted |= dict.fromkeys(wanted.keys() - set(workers), of_control_planes)
+    plan = plan_to_heal(cluster, wanted)
+    if new := [name for name in workers if name not in healed_groups(cluster)]:
         observations = installation.read({"do": "report"}).get("observed", ())
-        of_group = [observation for observation in observations if observation["group"] == name]
-        click.echo(history_text.observed(of_group, name), err=True)
+        for name in new:
+            of_group = [observation for observation in observations if observation["group"] == name]
+            click.echo(history_text.observed(of_group, name), err=True)
     confirmation.about(target.account, cluster.place).approve(plan)
     carry_out(plan)
-    click.echo(f"Regrow heals {name}. To undo: {follow_up('regrow', 'observe', name)}")
+    for name in wanted:
+        healed = name if name in workers else f"the control planes of {cluster.name}"
+        click.echo(f"Regrow heals {healed}. To undo: {follow_up('regrow', 'observe', name)}")
+
+
+def _worker_names(cluster: str, groups: Sequence[Group]) -> list[str]:
+    names = [group.name for group in groups if group.role is not Role.CONTROL_PLANE]
+    if not names:
+        raise click.UsageError(f"{cluster} has no worker group.")
+    return names
+
+
+def _refuse_without_install(wishes: Wishes) -> None:
+    if wishes.zones:
+        raise click.UsageError(
+            "--zones works only after `regrow install`. For a cluster with a file, survive_zones "
+            "decides."
+        )
+    if wishes.mark_pods:
+        raise click.UsageError(
+            f"--mark-pods works only after `regrow install`. Here, use the setting {MARK_PODS}."
+        )
+    if wishes.repair_flapping:
+        raise click.UsageError(
+            "--repair-flapping works only after `regrow install`. Here, use the setting "
+            f"REGROW_REPAIR_FLAPPING or the group's tag {REPAIR_FLAPPING_TAG}."
+        )
+    if wishes.repair is not None or wishes.hold_launches:
+        raise click.UsageError(
+            "--repair, --no-repair and --hold-launches work only after `regrow install`. "
+            "Here, the group's own tags and hooks decide."
+        )
 
 
 @dataclass(frozen=True)
@@ -164,18 +179,10 @@ class _Healing:
     options: Sequence[Change]
 
 
-def _healing(
-    cluster: ConnectedCluster,
-    group: Group,
-    *,
-    repair: bool,
-    hold_launches: bool,
-    zones: bool,
-    flapping: bool = False,
-    mark_pods: bool = False,
-) -> _Healing:
+def _healing(cluster: ConnectedCluster, group: Group, wishes: Wishes) -> _Healing:
     account = cluster.account
-    holds = hold_launches or group.role is Role.CONTROL_PLANE
+    is_control_plane = group.role is Role.CONTROL_PLANE
+    holds = wishes.hold_launches or is_control_plane or HOLD_LAUNCHES_TAG in group.tags
     autoscaling = account.client("autoscaling")
     hooks = {
         name: list(hook_changes(group, name, autoscaling))
@@ -188,27 +195,27 @@ def _healing(
         if hooks[name]
     ]
     reject_long_deadlines(cluster.name, cluster.previous.settings, account.session, new_hooks)
-    tags = tags_to_heal(repair=repair, hold_launches=holds)
-    if (hold_launches or zones or flapping or mark_pods) and not repair:
-        tags = _without_repair_tags(tags, replace(group, tags=current_tags(group.tags)))
-    kept = current_tags(group.tags)
-    tags = {key: kept[key] for key in kept.keys() - group.tags.keys()} | tags
+    kept, is_healed = current_tags(group.tags), _is_healed(group, cluster)
+    tags = tags_to_heal(repair=bool(wishes.repair), hold_launches=holds)
+    if wishes.repair is None:
+        # Without repair tags the settings decide, and they would let a newly healed group repair.
+        unchanged = [key for key in REPAIR_TAGS if is_healed or key in kept]
+        tags = {key: value for key, value in tags.items() if key not in unchanged}
+    tags = {key: value for key, value in kept.items() if key not in group.tags} | tags
     first_tags = tags
-    if repair and new_hooks:
+    if wishes.repair and new_hooks:
         first_tags = tags_to_heal(repair=False, hold_launches=holds)
-    if zones:
+    if wishes.zones:
         tags = tags | {SURVIVE_ZONES_TAG: "yes"}
-    if flapping:
+    if wishes.repair_flapping:
         tags = tags | {REPAIR_FLAPPING_TAG: "yes"}
-    elif not (repair or hold_launches or zones or mark_pods):
-        kept.pop(REPAIR_FLAPPING_TAG, None)
     preparations = [
-        *(shift_changes(group, autoscaling) if zones else ()),
+        *(shift_changes(group, autoscaling) if wishes.zones else ()),
         *load_balancer_changes(group, account),
     ]
     deletions = obsolete_tag_deletions(group, kept | tags, account)
     start: list[Change] = []
-    if _is_healed(group, cluster):
+    if is_healed:
         options = [*tag_changes(group, tags, account), *deletions]
     else:
         first = list(tag_changes(group, first_tags, account))
@@ -223,26 +230,32 @@ def _healing(
         )
         options += deletions
     healed = replace(group, tags=kept | tags)
-    if zones:
+    if wishes.zones:
         healed = replace(healed, allows_zonal_shift=True, survives_zones=True)
     hook_additions = [change for changes in hooks.values() for change in changes]
     return _Healing(healed, preparations, start, hook_additions, options)
 
 
+def _settings(cluster: ConnectedCluster) -> Settings:
+    return Settings.of_choices(cluster.previous.settings)[0]
+
+
 def _is_healed(group: Group, cluster: ConnectedCluster) -> bool:
-    settings, _ = Settings.of_choices(cluster.previous.settings)
-    return settings.policy.heals(group, cluster.control_plane_groups)
+    return _settings(cluster).policy.heals(group, cluster.control_plane_groups)
 
 
-def _hooks_and_options(healings: Sequence[_Healing], name: str) -> list[Change]:
-    """Return the changes that follow the start. `name` is the argument of `regrow observe`."""
-    changes = [change for healing in healings for change in healing.hooks]
-    changes += (change for healing in healings for change in healing.options)
-    return if_it_fails(
-        changes,
-        f"Regrow heals {name}, but still lacks this change and those after it. Run the command "
-        f"again to finish. To go back: {follow_up('regrow', 'observe', name)}",
-    )
+def _hooks_and_options(healings: Sequence[_Healing]) -> Iterator[Change]:
+    """Yield the changes that follow the start. All hooks come before the first option."""
+    for healing, changes in (
+        *((one, one.hooks) for one in healings),
+        *((one, one.options) for one in healings),
+    ):
+        name = ALL if healing.group.role is Role.CONTROL_PLANE else healing.group.name
+        yield from if_it_fails(
+            changes,
+            f"Regrow heals {name}, but still lacks this change and those after it. Run the command "
+            f"again to finish. To go back: {follow_up('regrow', 'observe', name)}",
+        )
 
 
 def _rights_to_shift(cluster: ConnectedCluster, healings: Sequence[_Healing]) -> Iterator[Change]:
@@ -257,149 +270,158 @@ def _mode_to_heal(cluster: ConnectedCluster) -> Mode:
     return Mode.HEAL if cluster.previous.mode is Mode.HEAL else Mode.BY_GROUP
 
 
-def _plan_to_heal(
-    cluster: ConnectedCluster,
-    group: Group,
-    *,
-    repair: bool,
-    hold_launches: bool,
-    zones: bool,
-    flapping: bool,
-    mark_pods: bool,
-) -> Plan:
-    cluster.previous.refuse_files()
-    healing = _healing(
-        cluster,
-        group,
-        repair=repair,
-        hold_launches=hold_launches,
-        zones=zones,
-        flapping=flapping,
-        mark_pods=mark_pods,
-    )
-    if flapping and not _repairs(healing.group, cluster.previous):
-        raise click.UsageError(f"{group.name} has no repair steps. Add --repair.")
-    changes = [
-        *healing.preparations,
-        *_rights_to_shift(cluster, [healing]),
-        *mode_changes(cluster, _mode_to_heal(cluster), mark_pods=mark_pods),
-        *healing.start,
-        *_hooks_and_options([healing], group.name),
-    ]
-    notes = [
-        *_notes_on_repair(cluster, group, healing.group),
-        *_notes_on_rights(cluster, group),
-        *other_hook_notes(group, cluster.account.client("autoscaling")),
-        *version_notes(cluster),
-        *([_MARKS_EVERYWHERE] if mark_pods else ()),
-        *([limits(group)] if zones and limits(group) else ()),
-        *stage_notes(healing.group, {}),
-    ]
-    return Plan(changes, _what_regrow_will_do(healing.group, cluster.previous), notes)
+def plan_to_heal(cluster: ConnectedCluster, wanted: Mapping[str, Wishes]) -> Plan:
+    """Make all checks, and return one plan for these groups. This changes nothing.
 
-
-def _plan_to_heal_control_planes(
-    cluster: ConnectedCluster, *, repair: bool, hold_launches: bool, zones: bool
-) -> Plan:
-    """Regrow heals all control planes or none, because they share one etcd."""
-    require_protected(cluster)
-    previous, groups = cluster.previous, cluster.control_plane_groups
-    if repair and not groups:
-        raise click.UsageError("Regrow repairs no control plane outside a group.")
-    healings = [
-        _healing(cluster, one, repair=repair, hold_launches=hold_launches, zones=zones)
-        for one in groups
-    ]
+    `control-planes`, or the name of one of their groups, stands for all control planes. Regrow
+    heals all of them or none, because they share one etcd.
+    """
+    previous = cluster.previous
+    of_control_planes = {wanted[name] for name in wanted if names_control_planes(cluster, name)}
+    workers = {
+        name: _worker_healing(cluster, name, wishes)
+        for name, wishes in wanted.items()
+        if not names_control_planes(cluster, name)
+    }
+    planes = _control_plane_healings(cluster, of_control_planes) if of_control_planes else []
+    healings = [*workers.values(), *planes]
+    mark_pods = any(wishes.mark_pods for wishes in wanted.values())
+    protection = {CONTROL_PLANES: Protection.HEAL.value}
     changes = [
         *(change for healing in healings for change in healing.preparations),
-        *document_changes(cluster, Protection.HEAL),
+        *(document_changes(cluster, Protection.HEAL) if of_control_planes else ()),
         *_rights_to_shift(cluster, healings),
-        *mode_changes(cluster, _mode_to_heal(cluster)),
+        *mode_changes(cluster, _mode_to_heal(cluster), mark_pods=mark_pods),
         *(change for healing in healings for change in healing.start),
-        *settings_changes(previous, {CONTROL_PLANES: Protection.HEAL.value}),
-        *_hooks_and_options(healings, ALL),
+        *(settings_changes(previous, protection) if of_control_planes else ()),
+        *_hooks_and_options(healings),
     ]
+    settings, _ = Settings.of_choices(previous.settings | ({MARK_PODS: "yes"} if mark_pods else {}))
+    summaries = _what_regrow_will_do([one.group for one in workers.values()], settings.policy)
+    notes = list(_notes_on_rights(cluster, workers))
+    for name, healing in workers.items():
+        notes += [limits(healing.group)] if wanted[name].zones and limits(healing.group) else ()
+        notes += stage_notes(healing.group, {})
+    if workers and settings.policy.marks_pods and (mark_pods or not healed_groups(cluster)):
+        notes.append(_MARKS_EVERYWHERE)
+    if of_control_planes:
+        summaries.append(_what_it_will_do_for_control_planes(cluster, planes))
+        notes += _notes_on_control_planes(cluster)
+    for healing in healings:
+        notes += other_hook_notes(healing.group, cluster.account.client("autoscaling"))
+    return Plan(changes, "\n".join(summaries), [*notes, *version_notes(cluster)])
+
+
+def _worker_healing(cluster: ConnectedCluster, name: str, wishes: Wishes) -> _Healing:
+    group = cluster.installed_group(name)
+    cluster.previous.refuse_files()
+    healing = _healing(cluster, group, wishes)
+    if wishes.repair_flapping and not _repairs(healing.group, _settings(cluster).policy):
+        raise click.UsageError(f"{name} has no repair steps. Add --repair.")
+    return healing
+
+
+def _control_plane_healings(
+    cluster: ConnectedCluster, wanted: Collection[Wishes]
+) -> list[_Healing]:
+    wishes, *others = wanted
+    if others:
+        raise click.UsageError("Regrow heals all control planes alike, because they share etcd.")
+    if wishes.repair_flapping:
+        raise click.UsageError("Regrow only reports control planes that flap.")
+    if wishes.mark_pods:
+        raise click.UsageError("Regrow marks only the pods of workers.")
+    require_protected(cluster)
+    if wishes.repair and not cluster.control_plane_groups:
+        raise click.UsageError("Regrow repairs no control plane outside a group.")
+    return [_healing(cluster, group, wishes) for group in cluster.control_plane_groups]
+
+
+def _what_it_will_do_for_control_planes(
+    cluster: ConnectedCluster, healings: Sequence[_Healing]
+) -> str:
+    chosen = cluster.previous.settings | {CONTROL_PLANES: Protection.HEAL.value}
+    policy = Settings.of_choices(chosen)[0].policy
     lines = [
         f"From now on Regrow will, for all control planes of {cluster.name}:",
         "remove the etcd member and the Node of a terminated machine, if the quorum allows it",
     ]
-    notes = [AS_ROOT, *_notes_on_rights(cluster), *version_notes(cluster)]
-    notes += (f"Note: {one.text}. {one.fix}" for one in api_address_checks(cluster))
-    for group in groups:
-        notes += other_hook_notes(group, cluster.account.client("autoscaling"))
-    if groups:
+    if healings:
         lines += [
             "drain a leaving machine, and remove its etcd member",
             "hold a launch until etcd has no dead member and no other control plane joins",
-            *(_repairs(healings[0].group, previous) or [_ONLY_REPORTS]),
+            *(_repairs(healings[0].group, policy) or [_ONLY_REPORTS]),
         ]
-        notes += _notes_on_repair(cluster.control_planes, groups[0], healings[0].group)
-        notes.append(
+    if policy.renews_certificates:
+        lines.append("renew kubeadm's certificates, which restarts one control plane at a time")
+    if policy.rehearses:
+        lines.append(REHEARSES)
+    return "\n  ".join(lines)
+
+
+def _notes_on_control_planes(cluster: ConnectedCluster) -> Iterator[str]:
+    yield AS_ROOT
+    yield from (f"Note: {one.text}. {one.fix}" for one in api_address_checks(cluster))
+    if cluster.control_plane_groups:
+        yield (
             "A hook does not delay user data. Joins are in order only if your script waits until "
             "its instance is InService in its group."
         )
     if sum(node.control_plane for node in cluster.nodes) < _SURVIVE_A_DEATH:
-        notes.append("With fewer than three control planes, one death costs etcd its quorum.")
-    return Plan(changes, "\n  ".join(lines), notes)
+        yield "With fewer than three control planes, one death costs etcd its quorum."
 
 
-def _without_repair_tags(tags: Mapping[str, str], group: Group) -> dict[str, str]:
-    """Leave the group's repair as it is. Without its tags, a newly healed group would repair."""
-    is_healed = group.tags.get(MODE_TAG) == Mode.HEAL.value
-    return {
-        key: value
-        for key, value in tags.items()
-        if key in (MODE_TAG, HOLD_LAUNCHES_TAG) or not (is_healed or key in group.tags)
-    }
-
-
-def _repairs(group: Group, previous: PreviousDeployment) -> list[str]:
+def _repairs(group: Group, policy: Policy) -> list[str]:
     """Return what Regrow does with unhealthy machines of the group, beyond a report."""
-    settings, _ = Settings.of_choices(previous.settings)
-    policy = repair_policy_of(group, settings.policy.repair)
-    actions = dict.fromkeys(step.action.value for step in (*policy.silent, *policy.impaired))
+    repair = repair_policy_of(group, policy.repair)
+    actions = dict.fromkeys(step.action.value for step in (*repair.silent, *repair.impaired))
     lines = [f"repair unhealthy machines: {', then '.join(actions)}"] if actions else []
-    if actions and policy.fast_replace:
+    if group.role is Role.CONTROL_PLANE:
+        return lines
+    if repair.impaired and repair.fast_replace:
         lines.append(
             "replace a machine without local volumes at once if it answers nothing and fails "
             "EC2's status checks"
         )
-    if actions and policy.repairs_flapping and group.role is Role.WORKER:
+    if repair.silent and repair.repairs_flapping:
         lines.append("repair a machine that fails briefly, but again and again")
+    if rule_applies(Condition(NO_SANDBOX, "True"), group, policy.repair):
+        lines.append("repair a machine that is Ready, but starts no pods")
     return lines
 
 
-def _what_regrow_will_do(group: Group, previous: PreviousDeployment) -> str:
-    launches = "report machines that never join (after --hold-launches it also replaces them)"
-    if HOLD_LAUNCHES_TAG in group.tags:
-        launches = (
-            "hold new machines until they are Ready, and replace those that miss the deadline"
-        )
-    lines = [
-        f"From now on Regrow will, in {group.name}:",
-        "clean up after terminated machines",
-        "drain machines before scale-in, Spot interruptions and maintenance",
-        "move stateless pods off a host that has died silently",
-        *(_repairs(group, previous) or [_ONLY_REPORTS]),
-        launches,
+def _what_regrow_will_do(groups: Sequence[Group], policy: Policy) -> list[str]:
+    """Return one text for all worker groups that Regrow treats alike."""
+    alike = defaultdict(list)
+    for group in groups:
+        alike["\n  ".join(_measures(group, policy))].append(group.name)
+    return [
+        f"From now on Regrow will, in {', '.join(names)}:\n  {measures}"
+        for measures, names in alike.items()
     ]
+
+
+def _measures(group: Group, policy: Policy) -> Iterator[str]:
+    yield "clean up after terminated machines"
+    yield "drain machines before scale-in, Spot interruptions and maintenance"
+    if policy.moves_pods and moves_pods(group):
+        if policy.marks_pods:
+            yield "take the pods of a silent host out of their Services within seconds"
+        yield "move stateless pods off a host that has died silently"
+    yield from _repairs(group, policy) or [_ONLY_REPORTS]
+    if HOLD_LAUNCHES_TAG in group.tags:
+        yield "hold new machines until they are Ready, and replace those that miss the deadline"
+    else:
+        yield "report machines that never join (after --hold-launches it also replaces them)"
     if group.survives_zones:
-        lines.append("shift away from an impaired zone, and let other zones replace its workers")
-    return "\n  ".join(lines)
+        yield "shift away from an impaired zone, and let other zones replace its workers"
 
 
-def _notes_on_repair(cluster: ConnectedCluster, before: Group, after: Group) -> Iterator[str]:
-    previous = cluster.previous
-    was_healed = before.name in healed_groups(cluster)
-    if was_healed and _repairs(before, previous) and not _repairs(after, previous):
-        yield "Without an option, this command disables repair. To keep it on, add --repair."
-
-
-def _notes_on_rights(cluster: ConnectedCluster, named: Group | None = None) -> Iterator[str]:
+def _notes_on_rights(cluster: ConnectedCluster, named: Collection[str]) -> Iterator[str]:
     if cluster.previous.mode is Mode.OBSERVE:
         yield "Kubernetes cannot limit the permission to change Nodes and pods to one group."
-        others = [one.name for one in cluster.groups if one != named and Mode.BY_GROUP.acts_on(one)]
-        if others:
+        tagged = (one.name for one in cluster.groups if Mode.BY_GROUP.acts_on(one))
+        if others := [name for name in tagged if name not in named]:
             yield f"Regrow will also heal {', '.join(others)}, because of the tag {MODE_TAG}=heal."
 
 
@@ -407,7 +429,7 @@ def observe(target: Target, name: str, confirmation: Confirmation, *, now: bool)
     installation = target.installation()
     previous = read_previous(installation.cluster, target.account.session)
     if API_SERVER not in previous.settings:
-        _tag_only(target, previous, name, Mode.OBSERVE, confirmation)
+        _tag_only(target, previous, [name], Mode.OBSERVE, confirmation)
         return
     cluster = connect_cluster(target, previous)
     if names_control_planes(cluster, name):
@@ -457,9 +479,13 @@ def _observe_control_planes(
 
 
 def _tag_only(
-    target: Target, previous: PreviousDeployment, name: str, mode: Mode, confirmation: Confirmation
+    target: Target,
+    previous: PreviousDeployment,
+    names: Sequence[str],
+    mode: Mode,
+    confirmation: Confirmation,
 ) -> None:
-    """Set the group's tag. That is enough after `regrow create` or `regrow deploy`.
+    """Set the groups' tag. That is enough after `regrow create` or `regrow deploy`.
 
     A group whose machines join through Regrow cannot be only observed, so that is refused.
     """
@@ -469,15 +495,19 @@ def _tag_only(
         # The tag needs no kubeconfig, but the user must not mean another cluster.
         place = connect_cluster(target, previous).place
     groups = AutoScalingClient(account.client("autoscaling")).groups(previous.cluster)
-    group = group_named(previous.cluster, groups, name)
-    if mode is Mode.OBSERVE and not group.joins_by_itself:
-        pause = follow_up("regrow", "pause", name, "--reason", "WHY")
-        raise UserMustActError(
-            f"Machines join {name} only through Regrow, so Regrow cannot only observe it. "
-            f"To stop Regrow there for some time: {pause}"
-        )
-    changes = list(tag_changes(group, {MODE_TAG: mode.value}, account))
-    plan = Plan(changes, f"Regrow will {mode.value} {name}.")
+    changes: list[Change] = []
+    names = list(dict.fromkeys(names)) or _worker_names(previous.cluster, groups)
+    for name in names:
+        group = group_named(previous.cluster, groups, name)
+        if mode is Mode.OBSERVE and not group.joins_by_itself:
+            pause = follow_up("regrow", "pause", name, "--reason", "WHY")
+            raise UserMustActError(
+                f"Machines join {name} only through Regrow, so Regrow cannot only observe it. "
+                f"To stop Regrow there for some time: {pause}"
+            )
+        changes += tag_changes(group, {MODE_TAG: mode.value}, account)
+    plan = Plan(changes, f"Regrow will {mode.value} {', '.join(names)}.")
     confirmation.about(account, place).approve(plan, scripts_go_on=True)
     carry_out(plan)
-    click.echo(f"{name} has the tag {MODE_TAG}={mode.value}.")
+    for name in names:
+        click.echo(f"{name} has the tag {MODE_TAG}={mode.value}.")

@@ -177,10 +177,12 @@ LIFE = {
         "heal web --repair --repair-flapping --hold-launches --mark-pods --zones"
     ),
     "observe": Step("observe web"),
-    "heal_with_a_tag_for_repair": Step("heal web", [("regrow:repair-silent", "replace")]),
+    "heal_with_a_tag_for_repair": Step(
+        "heal web --no-repair", [("regrow:repair-silent", "replace")]
+    ),
     "observe_again": Step("observe web"),
     "heal_a_group_that_has_its_tag": Step(
-        "heal web", [("regrow:mode", "heal"), ("regrow:repair-silent", "replace")]
+        "heal web --no-repair", [("regrow:mode", "heal"), ("regrow:repair-silent", "replace")]
     ),
     "secure_joins": Step("secure-joins web", template=SECURE_TEMPLATE),
     "undo_secure_joins": Step("secure-joins web --undo", template={}),

@@ -43,7 +43,7 @@ def user(tmp_path_factory: pytest.TempPathFactory) -> Iterator[User]:
 def test_install_names_its_cost_and_that_nobody_gets_alerts(user: User) -> None:
     plan = user.runs_as_planned(INSTALL)
     assert f"REGROW_VERSION: not set -> {RELEASE}+20300601120000.g" in plan
-    assert "11 USD a month" in plan
+    assert "15 USD a month" in plan
     assert "nobody will get alerts" in plan
     assert "Warning: alerts have no receiver" in user.computer.run(INSTALL, 0).stderr
     assert "delete" not in plan, "the functions can only read"
@@ -105,7 +105,8 @@ def test_install_sends_alerts_to_slack_and_keeps_that(user: User) -> None:
 def test_heal_names_the_rights_that_it_gives(user: User) -> None:
     plan = user.runs_as_planned("heal web --repair")
     assert "may get, list, patch, delete nodes" in plan
-    assert "REGROW_MODE: observe -> by-group" in plan
+    parts = ("PolicyBinding regrow-mark-pods", "may patch pods/status", "REGROW_MODE: observe")
+    assert sorted(parts, key=plan.index) == list(parts)
     assert "repair unhealthy machines: reboot, then replace" in plan
 
 
@@ -123,34 +124,31 @@ def test_surviving_zones_adds_its_rights_and_leaves_the_repair_as_it_is(user: Us
     assert user.world.group_tags() == before | {"regrow:survive-zones": "yes"}
 
 
-def test_marks_get_their_policy_before_their_right_and_leave_the_repair(user: User) -> None:
+def test_the_option_for_marks_overrides_the_setting_and_leaves_the_repair(user: User) -> None:
     before = user.world.group_tags()
-    assert "mark-pods" not in user.computer.run(f"{INSTALL} --dry-run").stdout
-    plan = user.runs_as_planned("heal web --mark-pods")
-    parts = ("PolicyBinding regrow-mark-pods", "may patch pods/status", "REGROW_MARK_PODS: not set")
-    assert sorted(parts, key=plan.index) == list(parts)
+    user.computer.run("settings set REGROW_MARK_PODS no --yes")
+    assert "out of their Services" not in user.computer.plan("heal web")["plan"]
+    assert "REGROW_MARK_PODS: no -> yes" in user.runs_as_planned("heal web --mark-pods")
     assert user.world.group_tags() == before
     back = user.computer.run("observe web --dry-run").stdout
     assert "delete  ClusterRole regrow:mark-pods" in back
 
 
-def test_a_bare_heal_says_that_it_switches_repair_off(user: User) -> None:
-    plan = user.runs_as_planned("heal web")
-    assert "regrow:repair-silent: restart=60 -> not set" in plan
-    assert "reboot=420 replace -> none" in plan
-    assert "disables repair" in plan
+def test_only_no_repair_disables_repair(user: User) -> None:
+    assert user.computer.plan("heal web")["changes"] == []
+    assert "repair-silent: restart=60 -> none" in user.runs_as_planned("heal web --no-repair")
+    assert user.computer.plan("heal --all")["changes"] == []
 
 
-def test_the_repair_of_flapping_needs_its_own_option_and_ends_with_the_repair(user: User) -> None:
+def test_flapping_is_repaired_with_the_rest_unless_the_user_has_disabled_it(user: User) -> None:
     tag = "regrow:repair-flapping"
     assert "Add --repair." in user.computer.run("heal web --repair-flapping --yes", 2).stderr
-    user.runs_as_planned("heal web --repair")
-    before = user.world.group_tags()
-    assert tag not in before
+    assert "fails briefly" in user.runs_as_planned("heal web --repair")
+    user.world.tag_group(tag, "no")
+    assert "fails briefly" not in user.computer.plan("heal web --repair")["plan"]
     assert "fails briefly" in user.runs_as_planned("heal web --repair-flapping")
-    assert user.world.group_tags() == before | {tag: "yes"}
-    user.runs_as_planned("heal web")
-    assert tag not in user.world.group_tags()
+    assert user.world.group_tags()[tag] == "yes"
+    user.runs_as_planned("heal web --no-repair")
 
 
 def test_install_restores_only_what_has_drifted(user: User) -> None:
