@@ -15,7 +15,6 @@ from lab.drills.helpers.invocations import Invocations
 from tools.bench import Figures
 from tools.bench.calls import MACHINES
 from tools.bench.cost import (
-    GB,
     MINUTES,
     Costs,
     Month,
@@ -29,8 +28,8 @@ from tools.bench.cost import (
 )
 from tools.bench.counting import CHECKS, IDLE, READS, Called, Tally
 
-PROBE_LOG_BYTES = 200
-"""An assumption: a kubelet's line about a failed TLS handshake, with the journal's prefix."""
+HOURS_OF_A_CASE = 2
+"""CloudWatch bills a metric for each clock hour in which it is sent. A case touches at most two."""
 RELAYED_SHARE = 0.95
 """An assumption: the other reports of workers have a value beyond its threshold."""
 CONTROL_PLANES = 3
@@ -39,7 +38,7 @@ _LARGER = 1000
 
 @dataclass(frozen=True)
 class Shape:
-    """A priced cluster. A created one has agents and marks pods. An installed one has neither.
+    """A priced cluster. Only a created one has agents.
 
     `relays` is false if each agent sends all its values itself. `limit_usd` is the most that the
     bill may be.
@@ -50,11 +49,13 @@ class Shape:
     is_minimal: bool = False
     groups: int = 2
     relays: bool = True
+    marks: bool = True
     limit_usd: float | None = None
 
     def __str__(self) -> str:
         origin = "created" if self.is_created else "installed"
-        return f"{self.machines:,} {origin}{', minimal' if self.is_minimal else ''}"
+        choices = ", minimal" * self.is_minimal + ", no marks" * (not self.marks)
+        return f"{self.machines:,} {origin}{choices}"
 
 
 def bill(shape: Shape, figures: Figures) -> Costs:
@@ -63,17 +64,18 @@ def bill(shape: Shape, figures: Figures) -> Costs:
     fixed = {name: price["usd"] for name, price in listed["fixed"].items()}
     # Of the minimal alarms' metrics, a healthy cluster sends only `Sweeps`.
     minimal_usd = len(MINIMAL_ALARMS) * fixed["alarm"] + fixed["metric"]
-    watching_usd = minimal_usd if shape.is_minimal else sum(month["fixed_usd"].values())
+    watching_usd = minimal_usd if shape.is_minimal else _watching_usd(shape, month["fixed_usd"])
     sent = _bytes(shape.machines, figures["traffic"]["bytes"])
     costs = {
         "functions, queues, table and logs": _functions_usd(shape, figures),
         "the functions' alarms and metrics": watching_usd,
         "[the functions' traffic](#traffic)": traffic_usd(
-            sent, machines=shape.machines, marks=shape.is_created, listed=listed
+            sent, machines=shape.machines, marks=shape.marks, listed=listed
         ),
     }
-    if shape.is_created:
+    if shape.marks:
         costs["[marking pods](how-it-works/marking-pods.md)"] = _marks_usd(shape, figures)
+    if shape.is_created:
         if not shape.is_minimal:
             costs["the agents' alarms and metrics"] = agent_metrics_usd(shape.groups, listed)
         workers = max(0, shape.machines - CONTROL_PLANES)
@@ -88,10 +90,14 @@ def total_usd(shape: Shape, figures: Figures) -> float:
     return round(sum(bill(shape, figures).values()), 2)
 
 
-def probe_logs_usd(shape: Shape) -> float:
-    """Return what CloudWatch Logs would bill if the kubelets' lines about probes were shipped."""
-    lines = shape.machines * checks_a_minute(marks=True) * MINUTES if shape.is_created else 0
-    return lines * PROBE_LOG_BYTES / GB * unit_prices(prices())["logs_gb"]
+def _events_a_day(shape: Shape) -> int:
+    return math.ceil(shape.machines / 10)
+
+
+def _watching_usd(shape: Shape, fixed_usd: Costs) -> float:
+    """`fixed_usd` ends with the metrics that only cases send, priced for all hours of a month."""
+    *always_usd, of_cases_usd = fixed_usd.values()
+    return sum(always_usd) + of_cases_usd * min(1, HOURS_OF_A_CASE * _events_a_day(shape) / 24)
 
 
 def _functions_usd(shape: Shape, figures: Figures) -> float:
@@ -115,7 +121,7 @@ def _functions_usd(shape: Shape, figures: Figures) -> float:
         CHECKS: _longer(checks, "remediate", _added_ms("check", shape.machines, figures)),
         event: _tally(cases[event]),
     }
-    month = Month({event: 30 * math.ceil(shape.machines / 10)}, pollers=2)
+    month = Month({event: 30 * _events_a_day(shape)}, pollers=2)
     return sum(of_month(month, counted, prices()).values())
 
 

@@ -16,11 +16,10 @@ from regrow.deploy.monitoring.limits import read_limits
 from tools.bench import Figures
 from tools.bench.bills import (
     CONTROL_PLANES,
-    PROBE_LOG_BYTES,
+    HOURS_OF_A_CASE,
     RELAYED_SHARE,
     Shape,
     bill,
-    probe_logs_usd,
     total_usd,
 )
 from tools.bench.calls import CASES
@@ -32,7 +31,6 @@ from tools.bench.cost import (
     Month,
     PriceList,
     agent_metrics_usd,
-    checks_a_minute,
     fixed_usd,
     key_usd,
     of_month,
@@ -50,7 +48,7 @@ EVENTS_A_MONTH = 10 * 30
 """The priced month has 30 days with ten cases each."""
 SHAPES = (
     Shape(5, is_created=False),
-    Shape(5, is_created=False, is_minimal=True, limit_usd=4),
+    Shape(5, is_created=False, is_minimal=True, marks=False, limit_usd=4),
     Shape(100, is_created=False),
     Shape(5, is_created=True),
     Shape(5, is_created=True, is_minimal=True, limit_usd=8),
@@ -324,7 +322,6 @@ def _bills(stored: Figures) -> Iterator[str]:
         row("the benchmark fails above", (shape.limit_usd for shape in SHAPES)),
         row("[the KMS key](security.md#the-kms-key) and its checks", [key] * len(SHAPES)),
         row("**sum with the key**", (usd + key for usd in totals), "**"),
-        row("[the probes' log lines](#further-costs), if shipped", map(probe_logs_usd, SHAPES)),
     ]
     yield from _table(["USD a month, by machines", *map(str, SHAPES)], rows)
 
@@ -353,13 +350,12 @@ def _cost(stored: Figures) -> Iterator[str]:
     ]
     yield f"""## What a month costs
 
-After `regrow install`, Regrow costs about \
+After `regrow install` and `regrow heal`, Regrow costs about \
 **{total_usd(installed, stored) + key:.0f} USD a month** \
 for {installed.machines} machines, including its KMS key.
-With [minimal monitoring](monitoring.md#minimal-monitoring), that is \
+With [minimal monitoring](monitoring.md#minimal-monitoring) and `REGROW_MARK_PODS=no`, that is \
 {total_usd(minimal, stored) + key:.0f} USD.
-A cluster from `regrow create` costs more, because its machines run [agents](monitoring.md), and \
-`regrow init` enables marking pods.
+A cluster from `regrow create` costs more, because its machines run [agents](monitoring.md).
 These are list prices of us-east-1 of {month["prices_as_of"]}, without free tiers.
 """
     yield from _bills(stored)
@@ -371,6 +367,8 @@ follow the line through the figures of
   [large clusters](../tools/bench/README.md#large-clusters) with 100 and 1,000 Nodes, which come \
 from a stand-in for AWS and Kubernetes.
 - With full monitoring, the functions have: {"; ".join(month["fixed_usd"])}.
+  CloudWatch bills a metric by the hour, so those of cases are priced for {HOURS_OF_A_CASE} hours \
+of each event.
 - A created cluster has {CONTROL_PLANES} control planes and one worker group. With full \
 monitoring, each further group adds {group_usd:.2f} USD.
 - The table assumes that the sweep [relays](monitoring.md#the-values-of-machines) \
@@ -384,10 +382,6 @@ benchmark fails if it exceeds {MARKS_LIMIT_USD} USD.
 
 The sums leave out the cluster itself, and these:
 
-- With marks, a kubelet may log each probe as a `TLS handshake error`, \
-{checks_a_minute(marks=True)} times a minute. That costs nothing on the machine.
-  The table's last row prices {PROBE_LOG_BYTES} bytes a line in CloudWatch Logs. A log shipper \
-that adds metadata can multiply this, so let it drop these lines.
 - KMS rotates a key each year. The first two rotations each add the key's price again.
 - The dashboard of full monitoring costs {dashboard_usd:.2f} USD if your account has more than \
 three.
@@ -395,8 +389,8 @@ three.
 {3 * network_usd["nat_gateway"]:.2f} USD.
   All {endpoints} interface endpoints in three zones cost \
 {3 * endpoints * network_usd["interface_endpoint"]:.2f} USD.
-- Created and [protected](protecting.md) clusters store snapshots of etcd. Frequent snapshots are \
-optional, and [Figures](../tools/bench/README.md#the-quorum-is-lost) has their method.
+- Created and [protected](protecting.md) clusters store snapshots of etcd. Created ones also \
+take frequent ones, and [Figures](../tools/bench/README.md#the-quorum-is-lost) has their method.
 """
     header = ["etcd's database", "hourly snapshots for 30 days, in USD", "frequent snapshots"]
     yield from _table(header, snapshots)

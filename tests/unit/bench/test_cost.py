@@ -139,7 +139,8 @@ def test_traffic_costs_by_its_way_and_marks_add_checks_and_probes(marks, checks,
 def test_the_bill_of_the_counted_cluster_has_the_counted_costs():
     month = load()["calls"]["month"]
     functions, watching, _, marks, *_ = bill(Shape(100, is_created=True), load()).values()
-    counted = (month["usd"]["2 pollers, x86"]["in all"], sum(month["fixed_usd"].values()))
+    # Ten cases a day send their six metrics in 20 of 24 hours, which saves 0.30 USD.
+    counted = (month["usd"]["2 pollers, x86"]["in all"], sum(month["fixed_usd"].values()) - 0.3)
     assert (functions, watching, marks) == pytest.approx((*counted, month["marks_usd"]), abs=0.01)
 
 
@@ -156,7 +157,7 @@ def test_the_stored_counts_keep_the_limits_and_dearer_ones_miss_each():
     assert list(misses(counts)) == []
     counts["cases"]["Lease checks"]["dynamodb"]["write_units"] += 2000
     missed = [line.partition(":")[0] for line in misses(counts)]
-    assert missed == ["5 installed, minimal", "5 created, minimal", "1,000 created"]
+    assert missed == ["5 installed, minimal, no marks", "5 created, minimal", "1,000 created"]
 
 
 def test_the_manual_follows_from_the_stored_figures_and_the_limits():
