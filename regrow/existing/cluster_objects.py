@@ -116,7 +116,7 @@ def role_checks(cluster: ConnectedCluster, objects: Objects) -> Iterator[Change]
                 f"{refusal.summary()}\nLet a cluster administrator run this command."
             ) from refusal
 
-    to_mark = objects_to_mark(on_eks=bool(cluster.api.eks))
+    to_mark = _read("mark-pods.yaml")
     for item in objects:
         # A dry run of a binding would need its role.
         may_be_new = item in to_mark and "roleRef" not in item

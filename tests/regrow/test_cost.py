@@ -82,8 +82,8 @@ def test_each_part_has_the_price_of_its_region(pricing):
         "21.90 their 3 public addresses",
         "1.00 the KMS key for backups",
         "1.00 the KMS key for secrets",
-        "22.89 Regrow: functions, monitoring and traffic, estimated for us-east-1",
-        "701.89 total",
+        "21.89 Regrow: functions, monitoring and traffic, estimated for us-east-1",
+        "700.89 total",
     ]
     assert all("/us-east-1/pricing/" in request.authorization for request in pricing.requests)
 

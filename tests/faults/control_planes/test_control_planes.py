@@ -845,14 +845,14 @@ def test_a_running_machine_with_a_dead_etcd_is_reported_by_severity_and_never_to
 ) -> None:
     world = in_between_half_hours(control_planes)
     silence(world, silent)
-    run_for(world, timedelta(minutes=3))
+    run_for(world, timedelta(minutes=3), settings=ONLY_ASKED)
     ((alert, text),) = world.alerts
     assert alert == "etcd-unhealthy"
     assert silent in text
     assert f"{control_planes - 1} of {control_planes} voters answer" in text
     assert ("none may fail" in text) == (control_planes == 3)
     assert "regrow runbook etcd" in text
-    run_for(world, timedelta(minutes=110))
+    run_for(world, timedelta(minutes=110), settings=ONLY_ASKED)
     assert len(told_of_etcd(world)) == told_in_two_hours
     assert (effects_on_control_planes(world), world.cases, world.violations) == ([], {}, [])
 
