@@ -30,7 +30,7 @@ from tests.faults.helpers.control_planes import (
 from tests.faults.helpers.driving import at, run_for
 from tests.faults.helpers.renewals import IMAGE, NEW
 from tests.faults.helpers.simulations import readiness
-from tests.model.builders import NOW, SETTINGS
+from tests.model.builders import NOW, ONLY_ASKED
 from tests.model.fakes import desk_of
 from tests.model.world import Call, Crash, World
 from tests.model.worlds import CONTROL_PLANES
@@ -114,9 +114,9 @@ def test_a_cordon_of_a_person_gives_the_machine_thirty_minutes_and_no_more() -> 
 
 
 @pytest.mark.slow
-def test_with_the_default_setting_the_operator_decides() -> None:
+def test_with_restore_set_to_ask_the_operator_decides() -> None:
     world = with_dead_member()
-    run(world, 40, SETTINGS)
+    run(world, 40, ONLY_ASKED)
     assert (world.effects, announcements(world)) == ([], [])
 
 
