@@ -31,7 +31,7 @@ from tests.faults.helpers.unhealthy_control_planes import (
     tried,
 )
 from tests.faults.helpers.unhealthy_workers import READS, TELLS
-from tests.model.builders import NOW, ONE, TWO, machine
+from tests.model.builders import NOW, ONE, ONLY_ASKED, TWO, machine
 from tests.model.etcds import etcd_member
 from tests.model.world import Call, Crash, World
 from tests.model.worlds import CONTROL_PLANES, kill, launch, let_go
@@ -165,7 +165,7 @@ def test_a_machine_whose_own_etcd_or_api_server_is_dead_is_neither_rebooted_nor_
 ) -> None:
     world = a_plane(size)
     dies(world)
-    run_for(world, timedelta(hours=2))
+    run_for(world, timedelta(hours=2), settings=ONLY_ASKED)
     assert set(tried(world)) == {"restart"}
     assert (world.effects, world.violations) == ([], [])
     about = f"repair-exhausted {SECOND}"
