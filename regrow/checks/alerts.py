@@ -25,7 +25,7 @@ class Alert:
 
 
 def _alert(notification: dict[str, Any]) -> Alert:
-    """Read an alert from an SNS notification. Alerts of the first released version have no name."""
+    """Read an alert from an SNS notification. An alarm of CloudWatch has no name."""
     attributes = notification.get("MessageAttributes", {})
     name_attribute = attributes.get("alert", {})
     name = name_attribute.get("Value", "")

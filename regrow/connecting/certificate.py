@@ -56,9 +56,6 @@ def issue(control_planes: ControlPlanes, ssm: Any, caller: str) -> Credential:
             try:
                 invocation = run(ssm, names.resource(cluster, "connect"), machine, values)
             except ClientError as error:
-                if caller and error.response["Error"]["Code"] == "InvalidParameters":
-                    # The document of an older version knows no caller.
-                    return issue(control_planes, ssm, "")
                 refuse_for_all_machines(error, cluster)
                 failures.append(f"{machine}: {error}")
                 continue

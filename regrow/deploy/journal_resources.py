@@ -9,15 +9,12 @@ from typing import Any
 from functions.domain.machine.known_lines import CAUSES, REMOVED, SECRETS
 from regrow.aws import names
 
-_OLD_IMAGE = "its image is too old; run `regrow create FILE --new-image` and `regrow renew`"
 
-
-def journals_script(folder: str = "/opt/regrow") -> str:
+def journals_script() -> str:
     causes = [(name, cause.pattern) for name, cause in CAUSES.items()]
     rules = json.dumps({"secrets": SECRETS, "removed": REMOVED, "causes": causes})
-    refusal = shlex.quote(json.dumps({"error": _OLD_IMAGE}))
     return (
-        f"cd {folder} && [ -e node/journals.py ] || {{ echo {refusal}; exit 1; }}\n"
+        "cd /opt/regrow && "
         f"exec python3 -m node.journals '{{{{ first }}}}' '{{{{ second }}}}' {shlex.quote(rules)}"
     )
 

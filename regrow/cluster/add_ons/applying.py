@@ -21,7 +21,6 @@ from functions.domain.objects.printable import excerpt, printable_lines
 from infra.node.add_ons import FOLDER
 from regrow.aws import names
 from regrow.aws.groups import control_planes
-from regrow.aws.image_features import ADD_ONS, has_feature
 from regrow.aws.run_command import failure_of, run
 from regrow.basics.errors import DeploymentError
 from regrow.basics.progress import Say
@@ -32,10 +31,6 @@ from regrow.cluster.file.add_ons import NEW_ONLY, POD_ROLES, Source, field_at
 COMMAND_S = 360
 """The document's own timeout, and the time for the delivery."""
 LONGEST_PAUSE_S = 15.0
-TOO_OLD = (
-    "the running control planes have an image that is too old for add_ons. Give the cluster a new "
-    "image first, replace them with `regrow renew`, and then list the add-ons"
-)
 _BEGAN_WITH = str(POD_ROLES + 1)
 """The record has this key if the cluster gets the add-ons that are only for new clusters."""
 Answer = dict[str, Any]
@@ -57,8 +52,6 @@ def planned_changes(
         for one in manifests
         if new or not (_has(record, one) or _is_left_out(record, one.source))
     }
-    if lines and not new and _are_all_too_old(cluster, session):
-        raise DeploymentError(TOO_OLD)
     last = manifests[-1].source.position if manifests else 0
     return lines | {int(at): _stays(at) for at in record if last < int(at) < POD_ROLES}
 
@@ -192,8 +185,6 @@ class Applier:
         if invocation["Status"] == "Success":
             answer: Answer = json.loads(invocation["StandardOutputContent"])
             return answer
-        if "No module named" in invocation["StandardErrorContent"]:
-            raise NoAnswerError(f"the image of {instance} is too old for add-ons")
         raise NoAnswerError(failure_of(instance, invocation))
 
     @contextmanager
@@ -253,17 +244,3 @@ def _stays(position: str) -> str:
         f"the file no longer has {field_at(int(position))}. The objects of a removed manifest "
         "stay until you delete them with kubectl"
     )
-
-
-def _are_all_too_old(cluster: str, session: Any) -> bool:
-    """An image that was deregistered may be new enough."""
-    instances = control_planes(cluster, session.client("autoscaling"))
-    if not instances:
-        return False
-    ec2 = session.client("ec2")
-    found = ec2.describe_instances(Filters=[{"Name": "instance-id", "Values": instances}])
-    used = {one["ImageId"] for group in found["Reservations"] for one in group["Instances"]}
-    if not used:
-        return False
-    images = ec2.describe_images(Filters=[{"Name": "image-id", "Values": sorted(used)}])["Images"]
-    return used == {image["ImageId"] for image in images if not has_feature(image, ADD_ONS)}

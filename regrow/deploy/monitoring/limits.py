@@ -41,10 +41,6 @@ class LimitScope(StrEnum):
         return self in (LimitScope.MACHINE, LimitScope.CONTROL_PLANE)
 
 
-Of = LimitScope
-"""The name in released programs."""
-
-
 @dataclass(frozen=True)
 class Limit:
     """A limit of the file. Each limit gets one alarm.

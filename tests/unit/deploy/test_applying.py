@@ -11,7 +11,6 @@ from typing import Any
 import pytest
 from botocore.exceptions import ClientError
 
-from regrow.aws.image_features import TAGS
 from regrow.aws.template_files import CLUSTER, resources
 from regrow.basics.errors import DeploymentError
 from regrow.cluster.add_ons.applying import Applier, planned_changes, record_new_cluster
@@ -243,15 +242,6 @@ def test_a_removed_manifest_is_reported_and_applied_again_if_it_returns(tmp_path
     assert "no longer has add_ons[2]" in line
     account.applier().apply(add_ons(tmp_path, "a", "b"))
     assert account.applied == [text("a"), text("b"), text("b")]
-
-
-def test_a_plan_is_refused_only_if_all_running_control_planes_are_known_to_be_too_old(tmp_path):
-    sources = add_ons(tmp_path, "a")
-    tags = [{"Key": key, "Value": value} for key, value in TAGS.items()]
-    assert plan(Account(images=[{"ImageId": "ami-1", "Tags": tags}]), sources)
-    assert plan(Account(images=[]), sources)
-    with pytest.raises(DeploymentError, match="too old for add_ons"):
-        plan(Account(images=[{"ImageId": "ami-1"}]), sources)
 
 
 @pytest.mark.parametrize(

@@ -2,7 +2,6 @@
 
 import json
 import shlex
-import subprocess
 
 from infra.node import journals
 from regrow.deploy.journal_resources import journals_script
@@ -32,9 +31,3 @@ def test_the_end_of_a_long_journal_is_kept(tmp_path, monkeypatch):
     assert answer == {"cause": ""}
     assert stored["kubelet"][-1].endswith("300")
     assert 49_000 < sum(map(len, stored["kubelet"])) <= journals.MOST_CHARACTERS
-
-
-def test_an_old_image_says_what_it_needs(tmp_path):
-    script = ["sh", "-c", journals_script(str(tmp_path))]
-    done = subprocess.run(script, capture_output=True, check=False)
-    assert (done.returncode, "--new-image" in json.loads(done.stdout)["error"]) == (1, True)
