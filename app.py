@@ -192,6 +192,10 @@ def webhook(event: Any, context: Any) -> None:
             post(url, message)
 
 
+_WITH_INVALID_SETTINGS = ("drill", "read", "webhook")
+"""The operator must still get alarms, see the cause, and be able to pause."""
+
+
 def _now() -> datetime:
     return datetime.now(UTC)
 
@@ -207,6 +211,8 @@ def _create_ahead(*clients: LazyClient) -> None:
 
 @contextmanager
 def _log(function: str) -> Iterator[Log]:
+    if function not in _WITH_INVALID_SETTINGS:
+        _settings().require_valid()
     log = _log_of(function)
     try:
         yield log
@@ -222,7 +228,7 @@ def _log_of(function: str) -> Log:
 
 @cache
 def _settings() -> Settings:
-    return Settings.from_env(os.environ)
+    return Settings.despite_errors(os.environ)
 
 
 def _admin_ports(ports: Ports) -> AdminPorts:

@@ -7,7 +7,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Mapping
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from datetime import timedelta
 from enum import Enum
 from typing import Any
@@ -64,6 +64,8 @@ class Settings:
       their own Kubernetes tokens.
     - `eks_cluster`: the name of the cluster on EKS. The functions then need no stored token.
     - `secrets_key`: the KMS key for tokens. If it is empty, the account's default key is used.
+    - `invalid`: what is wrong with each setting that has its default for that reason. Regrow must
+      not act then.
     """
 
     cluster: str
@@ -91,6 +93,7 @@ class Settings:
     monitors_minimally: bool = False
     custom_limits: frozenset[str] = frozenset()
     version: str = ""
+    invalid: Mapping[str, str] = field(default_factory=dict, hash=False)
     policy: Policy = field(default_factory=Policy)
 
     @property
@@ -139,14 +142,25 @@ class Settings:
     @classmethod
     def from_env(cls, environment: Mapping[str, str]) -> Settings:
         """Read the settings. Raise a ConfigurationError that lists all wrong values at once."""
+        settings = cls.despite_errors(environment)
+        settings.require_valid()
+        return settings
+
+    @classmethod
+    def despite_errors(cls, environment: Mapping[str, str]) -> Settings:
+        """Like `from_env`, but a wrong value that has a default is only noted in `invalid`."""
         reader = _Reader(environment)
         settings = cls._from_reader(reader)
-        if reader.errors:
-            errors = "; ".join(reader.errors)
+        if reader.errors.keys() - reader.optional:
+            errors = "; ".join(reader.errors.values())
             raise ConfigurationError(
-                f"{errors}. `make deploy` sets them from the remediator's stack."
+                f"{errors}. A deployment sets them from the remediator's stack."
             )
-        return settings
+        return replace(settings, invalid=reader.errors)
+
+    def require_valid(self) -> None:
+        if self.invalid:
+            raise ConfigurationError("; ".join(self.invalid.values()))
 
     @classmethod
     def of_choices(cls, chosen: Mapping[str, str]) -> tuple[Settings, tuple[str, ...]]:
@@ -156,13 +170,8 @@ class Settings:
         """
         reader = _Reader(chosen)
         settings = cls._from_reader(reader)
-        # Each error begins with the name of its variable.
-        errors = []
-        for error in reader.errors:
-            variable, _, _ = error.partition(" ")
-            if variable in chosen:
-                errors.append(error)
-        return settings, tuple(errors)
+        invalid = {name: error for name, error in reader.errors.items() if name in chosen}
+        return replace(settings, invalid=invalid), tuple(invalid.values())
 
     @classmethod
     def names_with_a_default(cls) -> tuple[str, ...]:
@@ -274,7 +283,7 @@ def _if_created(row: Setting[Value], reader: _Reader, *, is_created: bool) -> Va
     if chosen is None:
         return row.default if is_created else None
     if chosen and reader.is_set(rows.API_SERVER):
-        reader.errors.append(f"{row.name} works only in a cluster from `regrow create`")
+        reader.refuse(row.name, "works only in a cluster from `regrow create`")
     return chosen or None
 
 
@@ -302,8 +311,8 @@ def _drain_policy(reader: _Reader) -> DrainPolicy:
     limit = f"less than {rows.DRAIN_DEADLINE.name}, which is {deadline.total_seconds():.0f}"
     for row, seconds in ((rows.DRAIN_GRACE, grace_s), (rows.DRAIN_STUCK, stuck_s)):
         if seconds is not None and timedelta(seconds=seconds) >= deadline:
-            reader.errors.append(
-                f"{row.name} is '{seconds}'; it must be {limit}: by then the drain is over"
+            reader.refuse(
+                row.name, f"is '{seconds}'; it must be {limit}: by then the drain is over"
             )
     stuck_pod_timeout = None if stuck_s is None else timedelta(seconds=stuck_s)
     return DrainPolicy(
@@ -324,27 +333,29 @@ class _Reader:
     """Reads environment variables. It collects the errors, so that all are reported at once.
 
     No method raises an error for a wrong value. It adds a text to `errors` and returns a value of
-    the right type. Each text must begin with the name of its variable, because
-    `Settings.of_choices` relies on that. An empty variable counts as not set.
+    the right type. An empty variable counts as not set.
     """
 
     environment: Mapping[str, str]
-    errors: list[str] = field(default_factory=list)
+    errors: dict[str, str] = field(default_factory=dict)
     # The names of all variables that were read and may be missing.
     optional: list[str] = field(default_factory=list)
+
+    def refuse(self, name: str, problem: str) -> None:
+        self.errors.setdefault(name, f"{name} {problem}")
 
     def required(self, name: str, example: str) -> str:
         """Return a variable that must be set. `example` completes the error "it must be …"."""
         value = self._text(name)
         if not value:
-            self.errors.append(f"{name} is not set; it must be {example}")
+            self.refuse(name, f"is not set; it must be {example}")
         return value
 
     def with_prefix(self, name: str, example: str, *prefixes: str) -> str:
         """Return a required variable that must begin with one of the prefixes."""
         value = self.required(name, example)
         if value and not value.startswith(prefixes):
-            self.errors.append(f"{name} is {quoted(value)}; it must be {example}")
+            self.refuse(name, f"is {quoted(value)}; it must be {example}")
         return value
 
     def url(self, name: str, example: str) -> str:
@@ -364,9 +375,7 @@ class _Reader:
             if self._text(name):
                 given.append(default if value is None else value)
         if given and given[0] != given[-1]:
-            self.errors.append(
-                f"{row.name} and its older name {names[-1]} differ; set only {row.name}"
-            )
+            self.refuse(row.name, f"and its older name {names[-1]} differ; set only {row.name}")
         return given[0] if given else default
 
     def chosen(self, row: Setting[Value]) -> Value | None:
@@ -374,9 +383,8 @@ class _Reader:
         return self._parsed(row.name, row.kind)
 
     def text(self, row: Setting[str]) -> str:
-        """Check a setting without a default, and return its text, which may be empty or wrong."""
-        self.chosen(row)
-        return self._text(row.name)
+        """Check a setting without a default, and return its text, or nothing if it is wrong."""
+        return "" if self.chosen(row) is None else self._text(row.name)
 
     def is_set(self, row: Setting[Any]) -> bool:
         return bool(self._text(row.name))
@@ -396,7 +404,7 @@ class _Reader:
         text = self._text(name)
         value = kind.parse(text) if text else None
         if text and value is None:
-            self.errors.append(f"{name} {kind.error.format(text=quoted(text), rule=kind.rule)}")
+            self.refuse(name, kind.error.format(text=quoted(text), rule=kind.rule))
         return value
 
     def _text(self, name: str) -> str:

@@ -107,7 +107,11 @@ def health_of(overview: OverviewReport) -> Health:
     count += len(nodes) + len(control_planes)
     has_leak = bool(overview.get("readable_secrets"))
     state = State.NOT_READ if unread else State.HEALTHY
-    if trouble or (not overview["held"] and (count or alerts or has_leak)):
+    if (
+        trouble
+        or overview.get("invalid_settings")
+        or (not overview["held"] and (count or alerts or has_leak))
+    ):
         state = State.IN_TROUBLE
     passing_alerts = [one for one in alerts if one["alert"] not in _NO_WAIT_ENDS]
     is_settled = not (trouble or unread or count or machines or passing_alerts or has_leak)

@@ -111,6 +111,7 @@ _FIELDS: Mapping[_Verb, set[str]] = {
     "renew": {"dry_run", "groups", "stop"},
 }
 _READ_ONLY = frozenset({"explain", "report", "restore-progress", "snapshots"})
+_WITH_INVALID_SETTINGS = _READ_ONLY | {"pause", "resume"}
 LONGEST_REASON = 500
 """The reason of a pause is repeated in alerts, in histories and in `regrow status`."""
 
@@ -144,6 +145,8 @@ def handle(
             f"the request must be an object such as {{'do': 'report'}}, not {quoted(request)}"
         )
     verb = _verb(request)
+    if settings.invalid and verb not in _WITH_INVALID_SETTINGS:
+        raise RefusedError(f"{_errors(settings)}. `regrow status` has the remedy")
     dry_run = _flag(request, "dry_run")
     machine = None
     if "machine" in request:
@@ -200,6 +203,10 @@ def handle(
             return renew(group_names(request), admin, settings, dry_run=dry_run, now=now)
         case _:
             assert_never(verb)
+
+
+def _errors(settings: Settings) -> str:
+    return "; ".join(settings.invalid.values())
 
 
 def _verb(request: Mapping[str, Any]) -> _Verb:
@@ -263,7 +270,10 @@ def _explain(
         explained = explain_machine(machine, admin.ports, settings, now=now)
         history = read_or_unknown(lambda: admin.table.history(machine))
         known_history = () if isinstance(history, Unknown) else history
-        return explained_report(explained, known_history) | {
+        of_machine = explained_report(explained, known_history)
+        if settings.invalid:
+            of_machine["refused"], of_machine["lifted_by"] = _errors(settings), "that is corrected"
+        return of_machine | {
             "failing_steps": failing_steps_of(explained.decision, known_history, settings),
             "drain_end": drain_end(explained.decision, settings.policy, explained.other_hooks),
         }
@@ -279,6 +289,8 @@ def _explain(
         "readiness": readiness_in_overview(groups, admin.ports, settings, now=now),
         "slow_health_checks": slow_health_checks(groups, admin.ports),
         "failing_steps": failing_steps(overview, admin.ports, settings, now=now),
+        "held": _errors(settings) or report["held"],
+        "invalid_settings": sorted(settings.invalid),
         "held_kind": held_kind.value,
         "held_command": remedy(held_kind, settings),
         "size_warnings": size_warnings(len(overview.cluster.joined_zones)),

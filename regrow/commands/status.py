@@ -108,6 +108,10 @@ def status(
             overview["readable_secrets"] = [one.text for one in found or () if one.is_leak]
             text = status_text.status(overview, region=region, installed=bool(installation))
             show(overview, text, target.output)
+            if installation and (invalid := overview["invalid_settings"]):
+                from regrow.settings.remedy import how_to_correct
+
+                click.echo(f"\n{how_to_correct(invalid, installation)}", err=True)
             version = installation.version if installation else None
             if version is not None and (versions := other_version(version)):
                 click.echo(f"\n{versions}", err=True)

@@ -9,6 +9,7 @@ from functools import partial
 from typing import Any
 
 from functions import setting_defaults as rows
+from functions.settings import Settings
 from regrow import PROJECT
 from regrow.aws import names
 from regrow.aws.permission_checks import permission_checks
@@ -57,7 +58,10 @@ def settings_changes(
     changed = _with(previous.settings, settings)
     # These cannot make a deadline wrong, and nothing may keep the user from observing or restoring.
     if not settings.keys() <= {MODE, CONTROL_PLANES, REHEARSE, *OF_AUTHORITIES, *OF_PROFILES}:
-        reject_long_deadlines(previous.cluster, changed, previous.session)
+        # Another setting that is invalid already must not keep this one from being corrected.
+        invalid = Settings.of_choices(previous.settings)[0].invalid.keys() - settings.keys()
+        checked = {name: value for name, value in changed.items() if name not in invalid}
+        reject_long_deadlines(previous.cluster, checked, previous.session)
     else:
         read_settings(f"{name}={value}" for name, value in settings.items() if value is not None)
     if rows.WORKER_PROFILES.name in settings:

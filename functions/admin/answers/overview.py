@@ -121,6 +121,8 @@ class OfInstallation(TypedDict, total=False):
     # The `FailureKind` behind `held`, and the command that helps.
     held_kind: str
     held_command: str | None
+    # The names of the settings that `held` is about.
+    invalid_settings: list[str]
     size_warnings: list[str]
     missing_permissions: list[MissingPermission] | None
     # The command adds these two, because the functions cannot see them.

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import re
 from collections.abc import Iterator
 from typing import Any
 
@@ -16,6 +17,8 @@ from regrow.deploy.configuring import alarm_changes
 from regrow.deploy.monitoring.limits import read_limits
 from regrow.deploy.monitoring.template import alarm_name
 from regrow.deploy.previous import read_previous
+from regrow.installation import Account, find_installation
+from regrow.settings.remedy import how_to_correct
 from tests.integration.deploy.computer import computer, copy_of_regrow
 from tests.integration.deploy.history import commit_at
 from tests.integration.deploy.recorded import recorded
@@ -240,3 +243,14 @@ def test_a_pager_is_connected_replaced_and_removed_and_no_output_has_its_url(use
     assert (subscribed(f"{topic}-pager"), subscribed(topic)) == ([second], [])
     user.computer.run(f"{INSTALL} --pager none --webhook https://example.org/hook --yes")
     assert (subscribed(f"{topic}-pager"), subscribed(topic)) == ([], ["https://example.org/hook"])
+
+
+def test_status_names_the_commands_that_correct_two_invalid_settings(user: User) -> None:
+    change_variables(user, REGROW_DRAIN_OVERDUE="delete_in_time", REGROW_REBALANCE="never")
+    installation = find_installation(Account(), None)
+    remedy = how_to_correct(["REGROW_DRAIN_OVERDUE", "REGROW_REBALANCE"], installation)
+    for command in re.findall("regrow (settings unset .*)", remedy):
+        user.computer.run(f"{command} --yes")
+    assert not any(
+        {"REGROW_DRAIN_OVERDUE", "REGROW_REBALANCE"} & one.keys() for one in variables(user)
+    )

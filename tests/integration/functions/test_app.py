@@ -7,12 +7,14 @@ from typing import Any
 
 import pytest
 
+from functions.admin.cluster_health import State, health_of
 from functions.clients.ec2 import Ec2Client
 from functions.domain.machine.facts import Phase
 from functions.domain.objects.notice import Cause
 from functions.domain.objects.requests import ReconcileRequest
 from functions.domain.objects.resources import InstanceId
 from functions.errors import ConfigurationError, PermanentError, RefusedError
+from regrow.texts.status_text import summary
 from tests.integration.functions.answering import Server, answer_json, closed_port
 from tests.integration.functions.kubernetes_objects import node_json
 from tests.integration.functions.surroundings import Clients, a_group, received
@@ -219,6 +221,7 @@ def test_a_sweep_finds_a_dead_worker_without_an_event(account: Account, api_serv
     }
     looks = {request.instance: request.reason for request in account.looks()}
     assert looks == {
+        "leases": "the Leases are checked regularly",
         victim: "the sweep: it is dead: EC2: terminated",
         replacement: "the sweep: it is joining: it is new and in service, but has no Node",
     }
@@ -318,3 +321,20 @@ def test_history_of_a_machine_is_reported(account: Account) -> None:
     assert said["history"] == [
         {"at": "2026-11-21T12:00:00+00:00", "then": "its group is not whole"}
     ]
+
+
+@pytest.mark.usefixtures("api_server")
+def test_an_invalid_setting_stops_all_work_but_looking_and_pausing(account, monkeypatch):
+    monkeypatch.setenv("REGROW_DRAIN_OVERDUE", "delete_in_time")
+    account.app = load_app()
+    for function, payload in (("sweep", "sweep"), ("remediate", "pass-message")):
+        with pytest.raises(ConfigurationError, match="REGROW_DRAIN_OVERDUE is 'delete_in_time'"):
+            account.invoke(function, sample(payload))
+    with pytest.raises(RefusedError, match="REGROW_DRAIN_OVERDUE"):
+        account.invoke("drill", {"do": "drill"})
+    account.invoke("drill", {"do": "pause", "minutes": 5, "reason": "a wrong setting"})
+    overview = account.invoke("drill", {"do": "explain"})
+    assert [one["reason"] for one in overview["pauses"]] == ["a wrong setting"]
+    assert overview["invalid_settings"] == ["REGROW_DRAIN_OVERDUE"]
+    assert "delete_in_time" in summary(overview)
+    assert health_of(overview).state is State.IN_TROUBLE

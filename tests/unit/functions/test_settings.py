@@ -118,7 +118,7 @@ def test_all_invalid_settings_are_reported_at_once_with_the_remedy() -> None:
     with pytest.raises(ConfigurationError) as error:
         Settings.from_env(wrong)
     assert [name for name in (*REQUIRED_VARIABLES, *wrong) if name not in str(error.value)] == []
-    assert "make deploy" in str(error.value)
+    assert "A deployment sets them" in str(error.value)
 
 
 def test_numbers_may_be_set_within_their_limits() -> None:
