@@ -14,9 +14,9 @@ jobs:
     runs-on: ubuntu-24.04
     timeout-minutes: 20
     steps:
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v6
         with: {persist-credentials: false}
-      - uses: actions/setup-python@v5
+      - uses: actions/setup-python@v6
         with:
           python-version: "3.11"
       - run: pip install build cyclonedx-bom twine
@@ -30,7 +30,7 @@ jobs:
           pip --python "$RUNNER_TEMP/installed" install "dist/regrow-${GITHUB_REF_NAME#v}-py3-none-any.whl"
           "$RUNNER_TEMP/installed/bin/regrow" --version
           cyclonedx-py environment "$RUNNER_TEMP/installed" --output-file sbom.cdx.json
-      - uses: actions/upload-artifact@v4
+      - uses: actions/upload-artifact@v7
         with:
           name: release
           path: |
@@ -44,7 +44,7 @@ jobs:
     permissions:
       id-token: write
     steps:
-      - uses: actions/download-artifact@v4
+      - uses: actions/download-artifact@v8
         with: {name: release}
       - uses: pypa/gh-action-pypi-publish@release/v1
 
@@ -56,10 +56,10 @@ jobs:
       contents: write
       id-token: write
     steps:
-      - uses: actions/download-artifact@v4
+      - uses: actions/download-artifact@v8
         with: {name: release}
       - id: provenance
-        uses: actions/attest-build-provenance@v2
+        uses: actions/attest-build-provenance@v4
         with:
           subject-path: |
             dist/*

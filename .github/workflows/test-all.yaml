@@ -13,7 +13,7 @@ jobs:
     outputs:
       parts: ${{ steps.list.outputs.parts }}
     steps:
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v6
         with: {persist-credentials: false}
       - id: list
         run: |
@@ -29,12 +29,12 @@ jobs:
       matrix:
         include: ${{ fromJSON(needs.list.outputs.parts) }}
     steps:
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v6
         with:
           # The tests export released commits.
           fetch-depth: 0
           persist-credentials: false
-      - uses: actions/setup-python@v5
+      - uses: actions/setup-python@v6
         with:
           python-version: "3.11"
       - env:
@@ -45,14 +45,14 @@ jobs:
           rm -f tests/passed.json
           sudo git config --system --add safe.directory '*'
           sudo env "PATH=$PATH" "LD_LIBRARY_PATH=$LD_LIBRARY_PATH" make test-all PARTS="$PART" KUBERNETES="$VERSION"
-      - uses: actions/upload-artifact@v4
+      - uses: actions/upload-artifact@v7
         with:
           name: part-${{ strategy.job-index }}
           path: tests/passed.json
       - if: ${{ failure() }}
         run: sudo tar --ignore-failed-read -czf logs.tgz build/logs build/drills
       - if: ${{ failure() }}
-        uses: actions/upload-artifact@v4
+        uses: actions/upload-artifact@v7
         with:
           name: logs-${{ matrix.part }}-${{ matrix.kubernetes }}
           path: logs.tgz
@@ -62,8 +62,8 @@ jobs:
     if: ${{ !cancelled() }}
     runs-on: ubuntu-24.04
     steps:
-      - uses: actions/download-artifact@v4
+      - uses: actions/download-artifact@v8
         with: {pattern: part-*, path: parts}
       - run: find parts -type f -print0 | xargs -0 jq --slurp add > passed.json
-      - uses: actions/upload-artifact@v4
+      - uses: actions/upload-artifact@v7
         with: {name: passed, path: passed.json}
