@@ -343,6 +343,7 @@ commands:
       cloudformation:DescribeStacks cloudformation:DescribeStackEvents
       cloudformation:DescribeStackResource cloudformation:DescribeStackResources
       cloudformation:DescribeEvents cloudformation:GetTemplate
+      cloudformation:TagResource cloudformation:UntagResource
     Functions: >-
       lambda:CreateFunction lambda:DeleteFunction lambda:InvokeFunction lambda:GetFunction
       lambda:GetFunctionConfiguration lambda:UpdateFunctionConfiguration lambda:UpdateFunctionCode

@@ -298,6 +298,8 @@ def test_a_resource_type_follows_its_provider_schema(kind):
 
 CALLED_AS = {
     "cloudformation:ListStacks": "describe_stacks",
+    "cloudformation:TagResource": "create_stack",
+    "cloudformation:UntagResource": "update_stack",
     "ec2:DeleteSnapshot": "deregister_image",
     "ec2:GetSecurityGroupsForVpc": "create_function",
     "iam:PassRole": "create_function",
