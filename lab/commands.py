@@ -24,7 +24,7 @@ from lab.host.probe import UnfitHostError
 from lab.light import world as light
 from lab.linux.cgroups import CgroupError
 from lab.machines.image_store import ImageStoreError
-from lab.paths import WorldError
+from lab.paths import SHELL_PROGRAMS, WorldError
 from lab.progress import Progress
 from lab.worlds import status as world_status
 from lab.worlds.world import World, clean
@@ -135,6 +135,7 @@ def shell(arguments: argparse.Namespace) -> int:
     world = World.find(arguments.world)
     prompt = f"[{world.name}] \\w # "
     variables = {**world.environment(), "PS1": prompt}
+    variables["PATH"] = f"{SHELL_PROGRAMS}:{variables['PATH']}"
     if "KUBECONFIG" not in variables:
         _say("no control plane has been initialised yet, so kubectl has no cluster to talk to")
     program = arguments.argv or ["bash", "--norc"]

@@ -80,6 +80,18 @@ class Readiness:
         return self._inner(environ, start_response)
 
 
+def without_tunnels(inner: Application) -> Application:
+    """Refuse to be an HTTPS proxy, with a reason that clients show."""
+
+    def application(environ: dict[str, Any], start_response: Any) -> Any:
+        if environ["REQUEST_METHOD"] != "CONNECT":
+            return inner(environ, start_response)
+        start_response("403 No call leaves Regrow's local world", [("Content-Length", "0")])
+        return []
+
+    return application
+
+
 def without_prices_and_shield(inner: Application) -> Application:
     """Answer two kinds of call for which moto has only a 500."""
 
@@ -196,7 +208,9 @@ class Cloud:
         registry = Registry(self.services.world.storage if self.services.world else None)
         gate = Gate(registry.with_logins(served), delays.refill_second_s, self.admin_key)
         app = Readiness(registry.with_pulls(with_queue_counts(gate)))
-        self._server = make_server(*self._address, app, threaded=True, request_handler=QuietHandler)
+        self._server = make_server(
+            *self._address, without_tunnels(app), threaded=True, request_handler=QuietHandler
+        )
         serve = self._server.serve_forever
         threading.Thread(target=serve, args=(POLL_S,), name="aws", daemon=True).start()
         self._metadata = MetadataServer(*self._metadata_address)

@@ -41,7 +41,7 @@ def _regrow() -> str:
 
 
 def shell(arguments: argparse.Namespace) -> int:
-    variables = LightWorld.find(demo_place()).environment() | {"PS1": "[demo] \\w $ "}
+    variables = LightWorld.find(demo_place()).shell_environment() | {"PS1": "[demo] \\w $ "}
     # With this, `regrow/basics/advice.py` adds --local to the commands that it prints.
     variables["_REGROW_LOCAL"] = "1"
     program = arguments.argv or ["bash", "--norc"]

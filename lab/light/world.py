@@ -18,7 +18,7 @@ from typing import IO, cast
 from lab.building.cache import bytecode_folder, cache_root
 from lab.light.servers import Ports
 from lab.network.plan import LOOPBACK
-from lab.paths import CHECKOUT, WorldError, WorldPaths, is_up, take_lock
+from lab.paths import CHECKOUT, SHELL_PROGRAMS, WorldError, WorldPaths, is_up, take_lock
 
 _END_WITHIN_S = 10.0
 _KEPT_VARIABLES = ("HOME", "LANG", "LC_ALL", "TERM", "TMPDIR", "LD_LIBRARY_PATH", "NO_COLOR")
@@ -81,6 +81,21 @@ class LightWorld:
     @property
     def kubeconfig(self) -> Path:
         return self.place.directory / "admin.conf"
+
+    def shell_environment(self) -> dict[str, str]:
+        """Return the variables for a user's programs, some of which ignore AWS_ENDPOINT_URL.
+
+        This world has no network of its own. So its AWS is their proxy, and forwards nothing.
+        """
+        variables = self.environment()
+        proxies = dict.fromkeys(("http_proxy", "https_proxy"), variables["AWS_ENDPOINT_URL"])
+        proxies["no_proxy"] = f"{LOOPBACK},localhost"
+        return {
+            **variables,
+            **proxies,
+            **{name.upper(): value for name, value in proxies.items()},
+            "PATH": f"{SHELL_PROGRAMS}:{variables['PATH']}",
+        }
 
     def environment(self) -> dict[str, str]:
         return _environment(self.place)

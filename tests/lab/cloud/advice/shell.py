@@ -8,11 +8,10 @@ import subprocess
 import sys
 from pathlib import Path
 
+from lab.paths import SHELL_PROGRAMS
 from tests.lab.cloud.machines.rig import Aws
 
 _COMMAND = re.compile(r"(?:^|(?<=: ))(?:\w+=\$\()?aws [a-z0-9]+ [a-z-]+ .*", re.MULTILINE)
-_ONLY_LOCAL = 'aws() { command aws --endpoint-url "$AWS_ENDPOINT_URL" "$@"; }'
-"""For SQS, version 1 of the CLI prefers an address of its own to the variable."""
 
 
 def follow(advice: str, aws: Aws, *, default_region: str = "us-east-1") -> str:
@@ -24,7 +23,7 @@ def follow(advice: str, aws: Aws, *, default_region: str = "us-east-1") -> str:
 
 def paste(commands: list[str], aws: Aws, *, default_region: str = "us-east-1") -> str:
     environment = {
-        "PATH": f"{Path(sys.executable).parent}{os.pathsep}{os.defpath}",
+        "PATH": f"{SHELL_PROGRAMS}:{Path(sys.executable).parent}:{os.defpath}",
         "PYTHONPYCACHEPREFIX": sys.pycache_prefix or "",
         "AWS_ENDPOINT_URL": aws.cloud.endpoint,
         "AWS_ACCESS_KEY_ID": "test",
@@ -34,7 +33,7 @@ def paste(commands: list[str], aws: Aws, *, default_region: str = "us-east-1") -
         "AWS_SHARED_CREDENTIALS_FILE": os.devnull,
         "AWS_EC2_METADATA_DISABLED": "true",
     }
-    script = "\n".join([_ONLY_LOCAL, *commands])
+    script = "\n".join(commands)
     done = subprocess.run(
         ["sh", "-euc", script], env=environment, capture_output=True, text=True, check=False
     )
