@@ -31,7 +31,8 @@ from chalice.deploy.packager import DependencyBuilder, LambdaDeploymentPackager
 from chalice.utils import UI, OSUtils
 
 from regrow.basics.errors import DeploymentError
-from regrow.deploy.packaging.chalice_project import Project
+from regrow.deploy.packaging import build_folder
+from regrow.deploy.packaging.chalice_project import Project, write_project
 from regrow.deploy.packaging.lazy_imports import defer_imports
 from regrow.deploy.packaging.small_models import write_small_models
 
@@ -124,6 +125,14 @@ def build_package(project: Project, cache: Path, say: Say) -> Package:
             f"{LARGEST_ZIP_BYTES / 1e6:.1f} MB; see what requirements.txt adds"
         )
     return package
+
+
+def prebuild_package(source: Path, say: Say) -> None:
+    """Build the package into the cache, so that a failure comes before the first change in AWS."""
+    with tempfile.TemporaryDirectory() as folder:
+        project = Project(Path(folder), "prebuilt")
+        write_project(source, project)
+        build_package(project, build_folder.cache(), say)
 
 
 def _packager() -> LambdaDeploymentPackager:

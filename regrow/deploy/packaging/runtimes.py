@@ -1,4 +1,4 @@
-"""When Lambda ends each Python runtime. chalice deploys for the Python version that runs it."""
+"""The Python runtimes that Lambda supports. chalice deploys for the Python version that runs it."""
 
 from __future__ import annotations
 
@@ -14,23 +14,28 @@ ENDS = {
 
 
 def ended_runtime(version: tuple[int, ...], today: date) -> str | None:
-    """Return a message that says what to use instead of an ended Python version, or None.
+    """Return a message that says what to use instead of an unsupported Python version, or None.
 
-    `version` is a pair such as (3, 12). A version that is newer than all in ENDS counts as
-    supported. An older version that ENDS does not list counts as ended.
-
-    `reject_ended_runtime` in regrow/deploy/deploying.py raises this message as a DeploymentError.
+    `version` is a pair such as (3, 12). Only those in ENDS count as supported. Lambda's API also
+    accepts the previews of newer ones, which AWS may change or withdraw without notice.
     """
     supported = []
     for known, ends in ENDS.items():
         if today < ends:
             supported.append(known)
-    if version in supported or version > max(ENDS):
+    if version in supported:
         return None
     python = ".".join(map(str, version))
+    if version > max(ENDS):
+        newest = ".".join(map(str, max(ENDS)))
+        return (
+            f"Regrow's functions get the Python that runs this command, and Regrow knows no Lambda "
+            f"runtime python{python} that AWS supports in production. Install Python {newest} and "
+            f"use that, for example with: pipx reinstall regrow --python python{newest}"
+        )
     problem = f"Lambda no longer creates functions with python{python}"
     if not supported:
-        return f"{problem}: use a newer Python"
+        return f"{problem}: use a newer Regrow and a newer Python"
     oldest_version = min(supported)
     oldest = ".".join(map(str, oldest_version))
     return f"{problem}: run this with Python {oldest} or newer"

@@ -58,9 +58,15 @@ def test_a_runtime_that_aws_has_ended_is_refused_with_the_remedy() -> None:
 
 
 @pytest.mark.usefixtures("no_endpoint")
-@pytest.mark.parametrize("version", [(3, 11), (3, 12), (3, 15)])
+@pytest.mark.parametrize("version", [(3, 11), (3, 12), (3, 14)])
 def test_a_supported_runtime_is_accepted(version: tuple[int, ...]) -> None:
     reject_ended_runtime(boto3.Session(region_name="us-east-1"), version, date(2027, 7, 30))
+
+
+@pytest.mark.usefixtures("no_endpoint")
+def test_a_python_without_a_supported_runtime_is_refused_with_the_remedy() -> None:
+    with pytest.raises(DeploymentError, match=r"python3\.15 .* --python python3\.14"):
+        reject_ended_runtime(boto3.Session(region_name="us-east-1"), (3, 15), date(2027, 7, 30))
 
 
 def test_an_ended_runtime_is_accepted_at_another_endpoint(
