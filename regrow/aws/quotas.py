@@ -16,6 +16,7 @@ _STANDARD = tuple("acdhimrtz")
 """The first letters of the instance types that share one quota."""
 _OTHER_FAMILIES = ("dl", "hpc", "inf", "mac", "trn")
 _EXECUTIONS = 20
+_VCPUS = ("ec2", "L-1216C47A")
 
 
 @dataclass(frozen=True)
@@ -35,7 +36,7 @@ def quota_checks(needs: Needs, account: Any) -> Iterator[Check]:
     """Each quota must have room beside all that runs already. One that is unknown gets a note."""
     ec2 = account.client("ec2")
     quotas: list[tuple[str, str, str, int, Callable[[], int]]] = [
-        ("vCPUs of On-Demand instances", "ec2", "L-1216C47A", needs.vcpus, partial(_vcpus, ec2)),
+        ("vCPUs of On-Demand instances", *_VCPUS, needs.vcpus, partial(_vcpus, ec2)),
         ("Elastic IPs", "ec2", "L-0263D0A3", needs.elastic_ips, partial(_elastic_ips, ec2)),
         ("VPCs", "vpc", "L-F678F1CE", needs.vpcs, partial(_vpcs, account)),
     ]
@@ -44,19 +45,26 @@ def quota_checks(needs: Needs, account: Any) -> Iterator[Check]:
             continue
         try:
             with aws_errors():
-                client = account.client("service-quotas")
-                limit = client.get_service_quota(ServiceCode=service, QuotaCode=code)["Quota"]
-                used = count()
+                limit, used = _limit(account, service, code), count()
         except NotReadError as error:
             yield Check("note", f"the quota of {what} was not checked", error.message)
             continue
-        left = int(limit["Value"]) - used
+        left = limit - used
         text = f"{what}: the cluster needs {needed}, and the quota leaves {left}"
         yield (
             Check("ok", text)
             if needed <= left
             else Check("fail", text, _request(service, code, used + needed))
         )
+
+
+def free_vcpus(account: Any) -> int | None:
+    """Return the vCPUs that the quota leaves, or None. `quota_checks` says why it is unknown."""
+    try:
+        with aws_errors():
+            return _limit(account, *_VCPUS) - _vcpus(account.client("ec2"))
+    except NotReadError:
+        return None
 
 
 def concurrency_checks(functions: Any) -> Iterator[Check]:
@@ -74,6 +82,11 @@ def concurrency_checks(functions: Any) -> Iterator[Check]:
             "heals more slowly with fewer.",
             _request("lambda", "L-B99A9384", 1000),
         )
+
+
+def _limit(account: Any, service: str, code: str) -> int:
+    answer = account.client("service-quotas").get_service_quota(ServiceCode=service, QuotaCode=code)
+    return int(answer["Quota"]["Value"])
 
 
 def _request(service: str, code: str, value: int) -> str:

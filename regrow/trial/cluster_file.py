@@ -13,6 +13,7 @@ from regrow.aws.account_rules import AccountRules
 from regrow.aws.trial_names import TAG
 from regrow.cluster.file.first_file import INSTANCE_TYPE, KUBERNETES, first_file
 from regrow.errors import NotReadError
+from regrow.trial.sizes import FULL, Size
 
 EBS_DRIVER = (
     "github.com/kubernetes-sigs/aws-ebs-csi-driver/deploy/kubernetes/overlays/stable?ref=v1.63.0"
@@ -59,11 +60,20 @@ def write_file(
     has_volumes: bool,
     has_spot: bool = True,
     instance_type: str = INSTANCE_TYPE,
+    size: Size = FULL,
 ) -> None:
     name, manifests = file.stem, Path(__file__).with_name("manifests.yaml")
     identity = "on" if has_identity else "off"
+    of_init = first_file(
+        name,
+        KUBERNETES,
+        str(size.control_planes),
+        pod_identity=identity,
+        instance_type=instance_type,
+    )
+    before, table, workers = of_init.partition("[workers.worker]\n")
     parts = [
-        first_file(name, KUBERNETES, "3", pod_identity=identity, instance_type=instance_type),
+        before + table + workers.replace("count = 3", f"count = {size.workers}", 1),
         _SPOT.format(instance_type=instance_type) if has_spot else "",
         f"[[add_ons]]\npath = {_quoted(str(manifests))}",
         _VOLUMES.format(tag=TAG, name=name) if has_volumes else "",

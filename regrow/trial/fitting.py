@@ -1,4 +1,4 @@
-"""Fits a trial to its account: which instance type it uses, and which scenes it leaves out."""
+"""Fits a trial to its account: its instance type, its size, and which scenes it leaves out."""
 
 from __future__ import annotations
 
@@ -13,6 +13,7 @@ from regrow.aws.account_rules import AccountRules
 from regrow.aws.free_plan import forbidden_types
 from regrow.aws.instance_types import denies_spot
 from regrow.aws.lookups import listed
+from regrow.aws.quotas import free_vcpus
 from regrow.basics.errors import DeploymentError
 from regrow.basics.progress import Say
 from regrow.cluster.file.builder import BuilderSpec, ImageSpec
@@ -22,6 +23,8 @@ from regrow.cluster.workloads.issuer import refuse_blocked_buckets
 from regrow.cluster.workloads.providers import provider_denial
 from regrow.errors import NotReadError
 from regrow.trial.cluster_file import render_driver, write_file
+from regrow.trial.scripts import SCRIPTS
+from regrow.trial.sizes import FULL, Size, choose_size, least_vcpus
 
 
 @dataclass(frozen=True)
@@ -30,6 +33,7 @@ class Fit:
 
     instance_type: str
     skipped: Mapping[str, str]
+    size: Size = FULL
 
 
 def write_fitting_file(
@@ -53,6 +57,16 @@ def write_fitting_file(
         stock = plan_image(ImageSpec(KUBERNETES, builder=BuilderSpec(system)), session).stock
         if denies_spot(stock["ImageId"], instance_type, session.client("ec2")):
             skipped["spot"] = "a policy of the account denies Spot instances"
+    possible = [one for one in SCRIPTS if one.name in scenes and one.name not in skipped]
+    size, fitting = choose_size(possible, free := free_vcpus(session))
+    for one in possible:
+        if one not in fitting:
+            needed = size.vcpus([one]) if size.suits(one) else least_vcpus(one)
+            skipped[one.name] = (
+                f"it needs {needed} vCPUs, and the quota leaves {free}"
+                if needed > (free or 0)
+                else "it needs a larger cluster, in which fewer scenes fit the quota of vCPUs"
+            )
     played = set(scenes).difference(skipped)
     write_file(
         file,
@@ -62,8 +76,9 @@ def write_fitting_file(
         has_volumes="volume" in played,
         has_spot="spot" in played,
         instance_type=instance_type,
+        size=size,
     )
-    return Fit(instance_type, skipped)
+    return Fit(instance_type, skipped, size)
 
 
 def _allows_public_bucket(session: Any, say: Say) -> bool:

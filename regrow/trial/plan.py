@@ -2,19 +2,23 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
-from dataclasses import dataclass
+from collections.abc import Iterator, Sequence
+from dataclasses import dataclass, replace
+from typing import Any
 
 from regrow.aws.preflight import Check
-from regrow.aws.quotas import Needs
+from regrow.aws.quotas import Needs, quota_checks
 from regrow.aws.trial_names import removal
 from regrow.basics.advice import follow_up
 from regrow.basics.tables import aligned
 from regrow.cluster.file.first_file import INSTANCE_TYPE
+from regrow.trial.fitting import Fit
 from regrow.trial.scene import Script
+from regrow.trial.sizes import FULL, Size
 
 MOST_USD = 6.0
-NEEDS = Needs(vcpus=18, elastic_ips=3, vpcs=1)
+NEEDS = Needs(elastic_ips=3, vpcs=1)
+"""The vCPUs depend on the size and the scenes."""
 # AWS's own figures for the resources of these stacks add up to between 47 and 64 minutes.
 CREATION_MIN, REMOVAL_MIN, RESERVE_MIN = 60, 20, 40
 _LISTED_HOURLY_USD = 0.47
@@ -54,6 +58,17 @@ def deadline_min(scenes_min: int) -> int:
     return CREATION_MIN + scenes_min + RESERVE_MIN
 
 
+def room_checks(
+    size: Size, played: Sequence[Script], chosen: Sequence[Script], account: Any
+) -> Iterator[Check]:
+    """Check the quotas. If that of vCPUs has made the trial smaller, say how to ask for more."""
+    yield from quota_checks(replace(NEEDS, vcpus=size.vcpus(played)), account)
+    if (whole := FULL.vcpus(chosen)) > size.vcpus(played):
+        for check in quota_checks(Needs(vcpus=whole), account):
+            if check.result == "fail":
+                yield Check("note", f"a trial of full size needs {whole} vCPUs", check.fix)
+
+
 def cost_check(cost: Cost) -> Check:
     if cost.most_usd > MOST_USD:
         text = f"the trial could cost {cost.most_usd:.2f} USD here, more than {MOST_USD:.0f}"
@@ -61,16 +76,14 @@ def cost_check(cost: Cost) -> Check:
     return Check("ok", f"it costs at most {MOST_USD:.0f} USD")
 
 
-def plan_text(
-    name: str, scripts: Sequence[Script], skipped: Mapping[str, str], cost: Cost, report: str
-) -> str:
+def plan_text(name: str, scripts: Sequence[Script], fit: Fit, cost: Cost, report: str) -> str:
     scenes_min = sum(one.minutes for one in scripts)
     prices = "this region's prices" if cost.is_of_region else "the prices of us-east-1"
     scenes = [("", one.name, one.fault) for one in scripts]
-    scenes += [("", scene, f"not tried: {reason}") for scene, reason in skipped.items()]
+    scenes += [("", scene, f"not tried: {reason}") for scene, reason in fit.skipped.items()]
     lines = [
-        f"This makes the cluster {name} in a VPC of its own, with three control planes and three",
-        "workers. It breaks the cluster in these scenes, and then removes it:",
+        f"This makes the cluster {name} in a VPC of its own, with {fit.size}.",
+        "It breaks the cluster in these scenes, and then removes it:",
         *aligned(scenes),
         "",
         f"time      about {CREATION_MIN + scenes_min + REMOVAL_MIN} minutes",

@@ -108,7 +108,7 @@ def _verb(left: Sequence[str]) -> str:
 
 def page_of(report: Mapping[str, Any]) -> str:
     scenes, questions = report["scenes"], report["questions"]
-    facts = ("region", "began_at", "regrow", "kubernetes", "system", "instance_type")
+    facts = ("region", "began_at", "regrow", "kubernetes", "system", "instance_type", "size")
     # A script's text ends at the first `</script`.
     data = json.dumps(report).replace("<", "\\u003c")
     parts = [

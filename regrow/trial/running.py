@@ -17,11 +17,12 @@ from tempfile import TemporaryDirectory
 import click
 
 from functions.domain.objects.printable import printable_lines
+from regrow import PROJECT
 from regrow.asking import Confirmation
 from regrow.aws import trial_names
 from regrow.aws.account_rules import AccountRules
 from regrow.aws.preflight import require_checks
-from regrow.aws.quotas import concurrency_checks, quota_checks
+from regrow.aws.quotas import concurrency_checks
 from regrow.basics.advice import follow_up
 from regrow.basics.progress import Progress
 from regrow.basics.tables import aligned
@@ -33,6 +34,7 @@ from regrow.cluster.file.cluster_spec import read_spec
 from regrow.cluster.file.first_file import KUBERNETES
 from regrow.connecting.tunnel import find_plugin
 from regrow.deploy.deploying import is_aws, reject_ended_runtime
+from regrow.deploy.packaging.package import prebuild_package
 from regrow.errors import (
     IN_TROUBLE,
     INTERRUPTED,
@@ -77,30 +79,31 @@ def run_trial(
     reject_ended_runtime(session, sys.version_info[:2])
     with TemporaryDirectory(prefix="regrow-") as folder:
         file = Path(folder, f"{name}.toml")
-        scripts = [one for one in SCRIPTS if not only or one.name in only]
+        wanted = [one for one in SCRIPTS if not only or one.name in only]
         # `check` repeats some of these calls.
-        say_once, chosen = cache(say), [one.name for one in scripts]
+        say_once, chosen = cache(say), [one.name for one in wanted]
         fit = write_fitting_file(
             file, rules, session, say_once, scenes=chosen, system=system, given_type=instance_type
         )
         skipped = fit.skipped
-        scripts = [one for one in scripts if one.name not in skipped]
+        scripts = [one for one in wanted if one.name not in skipped]
         spec, prices = read_spec(file), PriceList(session)
         hourly, scenes_min = hourly_usd(spec, prices), sum(one.minutes for one in scripts)
         cost = plan.Cost.of(hourly, scenes_min, fit.instance_type)
-        quotas = [*quota_checks(plan.NEEDS, account), *concurrency_checks(account.client("lambda"))]
+        quotas = list(plan.room_checks(fit.size, scripts, wanted, account))
+        quotas += concurrency_checks(account.client("lambda"))
         require_checks("the account", [*quotas, plan.cost_check(cost)])
         check(spec, session, say_once)
         report = _first_report(name, account, system, html or Path(f"regrow-{name}.html"))
         report.about["instance_type"] = fit.instance_type
+        report.about["size"] = str(fit.size)
         for outcome in report.scenes[1:]:
             if outcome.name not in {one.name for one in scripts}:
                 outcome.unfinished = skipped.get(outcome.name, "--only has left it out")
         if not prices.problem:
             report.answers.give("prices", hourly is not None)
-        confirmation.about(account).ask(
-            plan.plan_text(name, scripts, skipped, cost, str(report.file))
-        )
+        confirmation.about(account).ask(plan.plan_text(name, scripts, fit, cost, str(report.file)))
+        prebuild_package(PROJECT, say)
         # A report that cannot be written must stop the trial before it makes anything.
         report.write()
         ends_at = datetime.now(UTC) + timedelta(minutes=plan.deadline_min(scenes_min))

@@ -40,12 +40,19 @@ class BrokenPromiseError(Exception):
 
 @dataclass(frozen=True)
 class Script:
-    """`minutes` is a guess for AWS. The deadline of the trial follows from it."""
+    """`minutes` is a guess for AWS. The deadline of the trial follows from it.
+
+    The scene needs at least `control_planes` and `workers`. Up to `extra_machines` further
+    On-Demand instances run during it.
+    """
 
     name: str
     fault: str
     minutes: int
     play: Callable[[Scene], None]
+    control_planes: int = 1
+    workers: int = 3
+    extra_machines: int = 0
 
 
 @dataclass(frozen=True)
@@ -166,7 +173,7 @@ class Scene(Observation):
             ),
             *judge_complete(self.state()),
             Finding(
-                "three control planes are in service",
+                "all control planes are in service",
                 states == ["InService"] * wanted,
                 ", ".join(states),
             ),

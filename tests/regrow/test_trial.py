@@ -17,11 +17,13 @@ from regrow.cli import main
 from regrow.cluster.file.cluster_spec import read_spec
 from regrow.trial import plan, stacks
 from regrow.trial.cluster_file import EBS_DRIVER, write_file
+from regrow.trial.fitting import Fit
 from regrow.trial.questions import QUESTIONS
 from regrow.trial.redaction import Redactor
 from regrow.trial.remover import FUNCTIONS
 from regrow.trial.report import Outcome, Report
 from regrow.trial.scripts import SCRIPTS
+from regrow.trial.sizes import Size, choose_size
 
 ALL_MINUTES = sum(one.minutes for one in SCRIPTS)
 KEPT, BROKEN = Finding("it heals", True, ""), Finding("it joins", False, "no token")
@@ -47,7 +49,16 @@ PRIVATE = (
 
 
 def written(tmp_path, *scenes, source="aws"):
-    about = ("trial", "region", "began_at", "regrow", "kubernetes", "system", "instance_type")
+    about = (
+        "trial",
+        "region",
+        "began_at",
+        "regrow",
+        "kubernetes",
+        "system",
+        "size",
+        "instance_type",
+    )
     facts = dict.fromkeys(about, "x")
     file = tmp_path / "report.html"
     Report(file, Redactor(["kims-laptop"]), {**facts, "source": source}, list(scenes)).write()
@@ -120,9 +131,29 @@ def test_a_type_without_cpu_credits_costs_more_by_the_hour_and_stays_within_six_
 
 
 def test_the_plan_has_the_cost_the_deadline_and_how_to_check_the_removal():
-    text = plan.plan_text("trial-00c0ffee", SCRIPTS, {}, plan.Cost.of(None, ALL_MINUTES), "r.html")
+    text = plan.plan_text(
+        "trial-00c0ffee", SCRIPTS, Fit("t3.medium", {}), plan.Cost.of(None, ALL_MINUTES), "r.html"
+    )
     for part in ("USD", "deadline  212 minutes", "not yet run in a real account", "trial --remove"):
         assert part in text
+
+
+@pytest.mark.parametrize(
+    ("free", "size", "scenes"),
+    [
+        (18, Size(3, 3), 13),
+        (16, Size(3, 3), 12),
+        (14, Size(3, 3), 11),
+        (12, Size(3, 3), 9),
+        (10, Size(1, 3), 9),
+        (8, Size(1, 3), 7),
+        (5, Size(1, 1), 2),
+    ],
+)
+def test_the_size_fits_most_scenes_into_the_quota(free, size, scenes):
+    chosen, played = choose_size(SCRIPTS, free)
+    assert (chosen, len(played)) == (size, scenes)
+    assert size.vcpus(played) <= free
 
 
 def test_an_unknown_scene_is_refused_with_the_known_ones():

@@ -1,12 +1,13 @@
-"""What the account as a whole may not do: the Free plan, and a service control policy (SCP).
+"""What the account as a whole may not do: the Free plan, a service control policy (SCP), a quota.
 
-POST /account takes JSON {"do": "free-plan"} or {"do": "scp"}, for a drill. Tests use
-`lab.cloud.access.company`.
+POST /account takes JSON {"do": "free-plan"} or {"do": "scp"}, or one like {"do": "5-vcpus"}, for a
+drill. Tests use `lab.cloud.access.company`.
 """
 
 from __future__ import annotations
 
 import json
+import re
 from collections.abc import Iterable
 from dataclasses import dataclass
 from fnmatch import fnmatchcase
@@ -38,6 +39,8 @@ class Restrictions:
     is_free_plan: bool = False
     denied_actions: tuple[str, ...] = ()
     denies_spot: bool = False
+    vcpus: int | None = None
+    """The quota of On-Demand vCPUs that Service Quotas reports. Launches ignore it."""
 
     def denies(self, action: str) -> bool:
         return any(fnmatchcase(action, pattern) for pattern in self.denied_actions)
@@ -78,8 +81,10 @@ def answer(request: Any, _url: str, _headers: Any) -> tuple[int, dict[str, str],
             account.is_free_plan = True
         case {"do": "scp"}:
             account.denied_actions, account.denies_spot = (PROVIDERS,), True
+        case {"do": str(kind)} if quota := re.fullmatch("([0-9]+)-vcpus", kind):
+            account.vcpus = int(quota[1])
         case _:
-            return 400, headers, '{"error": "do must be free-plan or scp"}'
+            return 400, headers, '{"error": "do must be free-plan or scp, or like 5-vcpus"}'
     return 200, headers, "{}"
 
 

@@ -30,6 +30,7 @@ from regrow.aws.account_rules import AccountRules
 from regrow.aws.free_plan import forbidden_types
 from regrow.aws.instance_types import denies_spot
 from regrow.aws.launches import lasting_refusal
+from regrow.aws.preflight import Check
 from regrow.aws.stack import describe, ensure_stack, outputs
 from regrow.basics.errors import DeploymentError
 from regrow.cli import main
@@ -39,6 +40,8 @@ from regrow.cluster.file.cluster_spec import ClusterSpec, read_spec
 from regrow.cluster.workloads import roles
 from regrow.cluster.workloads.identity import make_roles
 from regrow.trial.fitting import Fit, write_fitting_file
+from regrow.trial.plan import room_checks
+from regrow.trial.scripts import SCRIPTS
 from regrow.upgrade.launch_templates import LaunchTemplates
 from tests.integration.deploy.comparing import compared
 from tests.integration.deploy.conftest import Site, World
@@ -394,3 +397,25 @@ def test_the_trial_refuses_a_type_that_it_cannot_use_before_it_makes_anything(si
         assert "use m7i-flex.large for --instance-type" in refused("m5.large")
         for unfit in ("t3.small", "m5.xlarge", "m6g.large", "m5.*", "nonsense"):
             assert "with 2 vCPUs" in refused(unfit)
+
+
+def test_the_trial_offers_the_scenes_that_fit_a_small_quota(site):
+    def checked(vcpus: int, *scenes: str) -> tuple[Fit, list[Check]]:
+        order(site, restrictions.PATH, {"do": f"{vcpus}-vcpus"})
+        options: dict[str, Any] = {"scenes": scenes, "system": "ubuntu-24.04", "given_type": None}
+        fit = write_fitting_file(FILE, AccountRules(), site.session, print, **options)
+        wanted = [one for one in SCRIPTS if one.name in scenes]
+        played = [one for one in wanted if one.name not in fit.skipped]
+        checks = room_checks(fit.size, played, wanted, site.session)
+        return fit, [one for one in checks if "vCPUs" in one.text]
+
+    fit, (room, more) = checked(5, "stopped", "renew")
+    assert fit.skipped == {"renew": "it needs 14 vCPUs, and the quota leaves 5"}
+    assert (room.result, more.result) == ("ok", "note")
+    assert more.fix.endswith("--desired-value 18")
+    use_manifests_on_disk()
+    regrow("check", str(FILE))
+    spec = read_spec(FILE)
+    assert (spec.cluster["ControlPlaneCount"], spec.workers["worker"]["DesiredCount"]) == ("1", "1")
+    assert [one.result for one in checked(18, "stopped", "renew")[1]] == ["ok"]
+    assert [one.result for one in checked(5, "renew")[1]] == ["fail"]
