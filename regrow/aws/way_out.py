@@ -111,6 +111,17 @@ def lack_s3_endpoint(subnets: Sequence[str], vpc: str, ec2: Any) -> bool:
     )
 
 
+def public_subnets(subnets: Sequence[str], vpc: str, ec2: Any) -> set[str]:
+    """Return the subnets whose default route leads to an internet gateway."""
+    return {
+        subnet
+        for subnet, table in _route_tables(subnets, vpc, ec2).items()
+        for route in table["Routes"]
+        if route.get("DestinationCidrBlock") == INTERNET and route.get("State") != "blackhole"
+        if route.get("GatewayId", "").startswith("igw-")
+    }
+
+
 def _closed(subnets: Sequence[str], vpc: str, ec2: Any) -> dict[str, Mapping[str, Any]]:
     """Return the route table of each subnet that has no route out."""
     tables = _route_tables(subnets, vpc, ec2)
