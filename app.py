@@ -68,7 +68,7 @@ INTAKES_AT_ONCE = 2
 CLUSTER = os.environ.get("REGROW_CLUSTER", "")
 if sys.argv[0].endswith("/chalice"):
     # Only a checkout has this package.
-    from regrow.deploy.checkout import check_chalice_command
+    from regrow.deploy.chalice_stage import check_chalice_command
 
     check_chalice_command(CLUSTER)
 
@@ -78,22 +78,23 @@ app = Chalice(app_name="regrow")
 @app.on_sqs_message(
     queue=f"regrow-{CLUSTER}-inbox", batch_size=10, maximum_concurrency=INTAKES_AT_ONCE
 )
-def intake(event: SQSEvent) -> None:
+def intake(event: SQSEvent) -> dict[str, object]:
     # Functions import what only they need, so that the cold starts of the others stay short.
     from functions.clients.remediate_function import RemediateFunctionClient
     from functions.events.cleared_alarms import split_cleared
-    from functions.events.intake import enqueue_passes
+    from functions.events.intake import bodies_of, enqueue_passes
 
     with _log("intake") as log:
         calls = _client("lambda", CONFIG_OF_EARLY_CORDON)
         remediator = RemediateFunctionClient(calls, function=f"regrow-{CLUSTER}-remediate")
         topic_arn = _settings().topic_arn
-        cleared, bodies = split_cleared([record.body for record in event], topic_arn)
-        enqueue_passes(bodies, _queues(), log, remediator.cordon)
+        cleared, bodies = split_cleared(bodies_of(event.to_dict()), topic_arn)
+        taken = enqueue_passes(bodies, _queues(), log, remediator.cordon)
         alerts = AlertsClient(_client("sns"), topic_arn=topic_arn, cluster=CLUSTER)
         for subject, message in cleared:
             alerts.forward(subject, message)
         _create_ahead(calls)
+        return taken.to_data() | {"cleared_alarms": [subject for subject, _ in cleared]}
 
 
 @app.on_sqs_message(

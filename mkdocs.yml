@@ -54,6 +54,7 @@ nav:
       - docs/existing-cluster.md
       - docs/protecting.md
       - docs/terraform.md
+      - docs/chalice.md
       - docs/distributions.md
       - docs/vsphere.md
       - docs/install.md

@@ -1,18 +1,59 @@
 """Read the inbox, and put a reconcile request for each machine into the queue of passes.
 
-The inbox receives events from AWS, and delayed reconcile requests when they are due.
+The inbox receives events from AWS, and delayed reconcile requests when they are due. A manual
+invoke carries one such message, and gets neither more nor less trust.
 """
 
 from __future__ import annotations
 
+import json
 from collections import defaultdict
 from collections.abc import Callable, Sequence
+from dataclasses import dataclass
 from hashlib import sha256
 
 from functions.domain.objects.requests import QueuedRequest, ReconcileRequest, merge_requests
-from functions.errors import ConfigurationError, PermanentError, RetryableError
-from functions.events.parse import EventRequest, IgnoredEvent, read_message
+from functions.errors import ConfigurationError, PermanentError, RefusedError, RetryableError
+from functions.events.parse import IgnoredEvent, Outcome, read_message
 from functions.reconcile.ports import Journal, Queues
+
+
+@dataclass(frozen=True)
+class Intake:
+    """The passes that some messages have requested, and why the other messages need none."""
+
+    passes: tuple[ReconcileRequest, ...]
+    ignored: tuple[str, ...]
+
+    def to_data(self) -> dict[str, object]:
+        passes = [{"machine": one.instance, "reason": one.reason} for one in self.passes]
+        return {"passes": passes, "ignored": list(self.ignored)}
+
+
+def bodies_of(payload: object) -> list[str]:
+    """Return the messages of the inbox's batch, or the payload of a manual invoke as one message.
+
+    Raises RefusedError if the payload is neither.
+    """
+    match payload:
+        case {"Records": list(records)} if all(map(_has_body, records)):
+            return [record["body"] for record in records]
+        case {"Records": _}:
+            problem = "each of the Records needs a string as its body"
+        case {"do": _}:
+            problem = 'a request with "do" belongs to the function drill'
+        case dict() if payload:
+            return [json.dumps(payload)]
+        case _:
+            problem = "the payload is empty, or no JSON object"
+    raise RefusedError(
+        f"{problem}. intake takes an event such as events/ec2-terminated.json, or a batch such as "
+        "events/inbox-batch.json"
+    )
+
+
+def _has_body(record: object) -> bool:
+    return isinstance(record, dict) and isinstance(record.get("body"), str)
 
 
 def enqueue_passes(
@@ -20,7 +61,7 @@ def enqueue_passes(
     queues: Queues,
     journal: Journal,
     cordon: Callable[[ReconcileRequest], None] | None = None,
-) -> None:
+) -> Intake:
     """Request a pass for each machine that a message is about.
 
     If a message needs no pass, log the reason and drop the message.
@@ -32,12 +73,17 @@ def enqueue_passes(
     whole batch again then. The queue recognises the accepted requests by their deduplication ids.
     """
     requests: list[QueuedRequest] = []
+    ignored: list[str] = []
     starts_drain = False
     for body in bodies:
         if delayed := _parse_delayed_request(body):
             requests.append(delayed)
             continue
-        for event in _read_events(body, journal):
+        outcome = _read_events(body, journal)
+        if isinstance(outcome, IgnoredEvent):
+            ignored.append(outcome.reason)
+            continue
+        for event in outcome:
             requests.append(QueuedRequest(event.request, f"event-{event.event_id}"))
             starts_drain |= event.starts_drain
     merged = _merge(requests)
@@ -49,6 +95,7 @@ def enqueue_passes(
             journal.info("early_cordon_failed", machine=request.instance, reason=str(error))
     if merged:
         queues.enqueue_now(*merged)
+    return Intake(tuple(one.request for one in merged), tuple(ignored))
 
 
 def _merge(requests: Sequence[QueuedRequest]) -> list[QueuedRequest]:
@@ -68,13 +115,13 @@ def _merge(requests: Sequence[QueuedRequest]) -> list[QueuedRequest]:
     return merged
 
 
-def _read_events(body: str, journal: Journal) -> tuple[EventRequest, ...]:
+def _read_events(body: str, journal: Journal) -> Outcome:
     """Return a request for each machine of an event. Log and count it, also if it is ignored."""
     outcome = read_message(body)
     if isinstance(outcome, IgnoredEvent):
         journal.info("event_dropped", reason=outcome.reason)
         journal.count(outcome.metric)
-        return ()
+        return outcome
     for event in outcome:
         request = event.request
         journal.info(

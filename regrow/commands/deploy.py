@@ -7,7 +7,9 @@ from pathlib import Path
 from typing import Any
 
 import click
+from click.core import ParameterSource
 
+from functions.domain.objects.printable import command_line
 from regrow import PROJECT
 from regrow.asking import Confirmation, ask_first
 from regrow.commands.options import (
@@ -58,6 +60,11 @@ from regrow.installation import Account
 @with_build_dir
 @with_output
 @click.option("--remove", is_flag=True, help="Delete the functions, queues, table and roles.")
+@click.option(
+    "--stage-only",
+    is_flag=True,
+    help="Change nothing in AWS. Only prepare this checkout for `chalice deploy` and `invoke`.",
+)
 @backup_options
 @account_rules
 @allow_downgrade
@@ -73,6 +80,7 @@ def deploy(
     build_dir: Path | None,
     output: str,
     remove: bool,
+    stage_only: bool,
     allow_downgrade: bool,
     boundary: str | None,
     role_path: str | None,
@@ -100,6 +108,10 @@ def deploy(
     source = (project_dir or PROJECT).resolve()
     with deployment_errors():
         project_of(cluster, build_dir, source)
+        if stage_only:
+            _refuse_other_options()
+            _prepare_stage(account, confirmation, cluster, source)
+            return
         arguments = functions.arguments_of(**options)
         arguments["rules"] = AccountRules.of_options(boundary, role_path, tags)
         arguments["backups"] = BackupChoices.of_options(back_up_authorities, snapshot_readers)
@@ -119,3 +131,42 @@ def deploy(
             cluster, approve=approve, allow_downgrade=allow_downgrade, **arguments
         )
     click.echo(deployment.to_json() if output == "json" else functions.table(deployment))
+
+
+def _refuse_other_options() -> None:
+    running = click.get_current_context()
+    allowed = (
+        "name",
+        "cluster",
+        "project_dir",
+        "stage_only",
+        "region",
+        "profile",
+        "yes",
+        "dry_run",
+    )
+    for option in running.command.params:
+        is_typed = running.get_parameter_source(str(option.name)) is ParameterSource.COMMANDLINE
+        if is_typed and option.name not in allowed:
+            raise click.UsageError(f"--stage-only does not go with {option.opts[-1]}.")
+
+
+def _prepare_stage(
+    account: Account, confirmation: Confirmation, cluster: str, checkout: Path
+) -> None:
+    from regrow.deploy.chalice_stage import prepare_stage
+
+    session = account.regional_session()
+    if confirmation.dry_run:
+        confirmation.show(f"This writes the stage {cluster} into {checkout / '.chalice'}.")
+    prepare_stage(cluster, session, checkout)
+    # chalice has no option for the region.
+    place = [f"AWS_PROFILE={account.profile}"] if account.profile else []
+    place += [f"AWS_DEFAULT_REGION={account.region}"] if account.region else []
+    chalice = (*(["env", *place] if place else []), "chalice")
+    click.echo(
+        f"The stage {cluster} is ready. Nothing in AWS has changed. In {checkout}, you can run:\n"
+        f"  {command_line(*chalice, 'deploy', '--stage', cluster)}\n"
+        f"  {command_line(*chalice, 'invoke', '--stage', cluster, '-n', 'read')}"
+        " < events/report.json"
+    )

@@ -2,37 +2,19 @@
 
 chalice reads the stages of a project from `.chalice/config.json`. It records in `.chalice/deployed`
 what it has made. Regrow deploys from a copy of the project. So the copy and the checkout share
-both.
+both. Git ignores them.
 """
 
 from __future__ import annotations
 
 import json
 import shutil
-import sys
 from collections.abc import Callable, Mapping
 from pathlib import Path
 from typing import Any
 
-import boto3
-import click
-
-from functions.domain.objects.printable import command_line
 from regrow.basics.errors import DeploymentError
-from regrow.basics.version import own_version
-from regrow.deploy.packaging.chalice_project import (
-    CLUSTER_VARIABLE,
-    KEY_VARIABLE,
-    RECORD_VARIABLE,
-    Project,
-)
-from regrow.deploy.previous import PreviousDeployment, read_previous
-from regrow.deploy.settings import OF_EXISTING_CLUSTERS, OF_PROFILES
-
-_NOT_CONFIGURED = (
-    "This stage is not configured yet. Run `regrow deploy --cluster NAME` or `regrow create FILE` "
-    "in this checkout first, then `chalice deploy --stage NAME`."
-)
+from regrow.deploy.packaging.chalice_project import APP_NAME, Project
 
 
 def share_stage(project: Project, checkout: Path) -> None:
@@ -41,15 +23,26 @@ def share_stage(project: Project, checkout: Path) -> None:
     The project must be configured already. The stages of other clusters stay as they are. A folder
     that has the app but is no chalice project stays as it is too.
     """
-    if not _file(checkout).exists():
+    if not is_chalice_project(checkout):
         return
-    configuration = _read(checkout)
-    stage = project.configured()
-    stages = configuration.setdefault("stages", {})
-    stages[project.stage] = stage
-    _write(checkout, configuration)
+    write_stage(project.stage, project.configured(), checkout)
     shared_records = checkout / ".chalice" / "deployed"
     _share_records(project.state_file.parent, shared_records)
+
+
+def is_chalice_project(folder: Path) -> bool:
+    return _file(folder).parent.is_dir()
+
+
+def read_stage(name: str, checkout: Path) -> dict[str, Any]:
+    """Return the configuration of a stage, which is empty if the checkout has none."""
+    return dict(_read(checkout).get("stages", {}).get(name, {}))
+
+
+def write_stage(name: str, stage: Mapping[str, Any], checkout: Path) -> None:
+    configuration = _read(checkout)
+    configuration.setdefault("stages", {})[name] = stage
+    _write(checkout, configuration)
 
 
 def change_shared_variables(
@@ -59,8 +52,6 @@ def change_shared_variables(
 
     The topic identifies the stage, because another account may have a cluster of the same name.
     """
-    if not _file(checkout).exists():
-        return
     configuration = _read(checkout)
     for stage in configuration.get("stages", {}).values():
         variables = stage.get("environment_variables", {})
@@ -71,51 +62,10 @@ def change_shared_variables(
 
 def forget_stage(stage: str, checkout: Path) -> None:
     """Remove the stage from the checkout's configuration, once its functions are deleted."""
-    if not _file(checkout).exists():
-        return
     configuration = _read(checkout)
     removed = configuration.get("stages", {}).pop(stage, None)
     if removed:
         _write(checkout, configuration)
-
-
-def check_chalice_command(cluster: str) -> None:
-    """End chalice without a cluster, and `chalice deploy` if it would damage the installation."""
-    if not cluster:
-        sys.exit(_NOT_CONFIGURED)
-    running = click.get_current_context()
-    if running.command.name != "deploy":
-        return
-    stage, checkout = running.params["stage"], Path(running.obj["project_dir"])
-    try:
-        configured = _read(checkout).get("stages", {}).get(stage, {})
-        variables = configured.get("environment_variables", {})
-        # chalice would deploy the functions without variables, network and roles.
-        if variables.get(CLUSTER_VARIABLE) != stage:
-            raise DeploymentError(_NOT_CONFIGURED)
-        previous = read_previous(stage, boto3.Session(profile_name=running.params["profile"]))
-        previous.refuse_downgrade(own_version())
-        _refuse_outdated_stage(variables, previous)
-    except DeploymentError as refusal:
-        sys.exit(str(refusal))
-
-
-def _refuse_outdated_stage(variables: Mapping[str, str], previous: PreviousDeployment) -> None:
-    """Only Regrow's own commands may change who joins, where Regrow acts, and the secrets' key."""
-    live = {**previous.settings, KEY_VARIABLE: previous.key_of_functions}
-    guarded = (*OF_PROFILES, *OF_EXISTING_CLUSTERS, KEY_VARIABLE)
-    differing = [name for name in guarded if variables.get(name, "") != live.get(name, "")]
-    if RECORD_VARIABLE not in variables or previous.has_unchecked_profiles:
-        problem = "an older version has configured it"
-    elif differing and previous.functions and not previous.is_wiped:
-        problem = f"the deployed functions have other values of {', '.join(differing)}"
-    else:
-        return
-    deploy = command_line("regrow", "deploy", previous.cluster)
-    raise DeploymentError(
-        f"The stage {previous.cluster} is outdated, because {problem}. Run this in the checkout "
-        f"first: {deploy}"
-    )
 
 
 def _share_records(own: Path, shared: Path) -> None:
@@ -138,6 +88,8 @@ def _share_records(own: Path, shared: Path) -> None:
 def _read(checkout: Path) -> dict[str, Any]:
     """Return the checkout's chalice configuration. Raise DeploymentError if it is not JSON."""
     file = _file(checkout)
+    if not file.exists():
+        return {"version": "2.0", "app_name": APP_NAME, "stages": {}}
     try:
         found: dict[str, Any] = json.loads(file.read_text())
     except ValueError as error:

@@ -23,7 +23,7 @@ from click.testing import CliRunner
 from tests.released.terminal import running_functions
 
 CHECKOUT = Path(__file__).parents[3]
-_PRODUCT = (".chalice/config.json", "app.py", "events", "functions", "infra", "regrow")
+_PRODUCT = ("app.py", "events", "functions", "infra", "regrow")
 
 
 @dataclass(frozen=True)
@@ -56,7 +56,8 @@ def copy_of_regrow(folder: Path, commit: str = "") -> Path:
     """Copy this version or a commit. The copy has no requirements, so that it is built quickly."""
     (folder / ".chalice").mkdir(parents=True)
     if commit:
-        archive = subprocess.check_output(["git", "archive", commit, *_PRODUCT], cwd=CHECKOUT)
+        command = ["git", "archive", commit, ".chalice", *_PRODUCT]
+        archive = subprocess.check_output(command, cwd=CHECKOUT)
         subprocess.run(["tar", "--extract"], cwd=folder, input=archive, check=True)
     else:
         for part in _PRODUCT:

@@ -3,7 +3,6 @@ so that a deployment takes seconds."""
 
 from __future__ import annotations
 
-import shutil
 from collections.abc import Iterator
 from dataclasses import dataclass, replace
 from pathlib import Path
@@ -16,7 +15,6 @@ from functions.domain.objects.resources import VERSION_TAG
 from lab.cloud.balancing import balancer_api
 from lab.cloud.balancing.balancer import Balancer
 from lab.cloud.server import Cloud
-from lab.paths import CHECKOUT
 from regrow.deploy import deploying as command
 from tests.integration.deploy.plain_aws import plain_aws
 from tests.lab.cloud.machines.rig import QUICK, ListedMachines
@@ -154,5 +152,4 @@ def site_at(account: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Si
     (checkout / "vendor").mkdir()
     (checkout / "vendor" / "functions").symlink_to("../functions")
     (checkout / ".chalice").mkdir()
-    shutil.copy(CHECKOUT / ".chalice" / "config.json", checkout / ".chalice")
     return Site(checkout, tmp_path / "build", boto3.Session())

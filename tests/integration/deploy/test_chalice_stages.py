@@ -65,13 +65,20 @@ def test_chalice_deploys_only_a_stage_that_is_configured_and_current(tmp_path):
             assert (done.returncode, world.changed()) == (1, set())
             return done.stderr
 
-        assert "not configured" in refusal("--stage", "released")
+        assert "Unable to load" in chalice_deploy(checkout, "--stage", "released").stderr
+        assert "no functions for other" in user.run("deploy other --stage-only", 1).stderr
+        assert "not go with --remove" in user.run("deploy released --stage-only --remove", 2).stderr
+        user.run("deploy released --stage-only --dry-run")
+        assert not (checkout / ".chalice" / "config.json").exists()
+        world.changed()
+        user.run("deploy released --stage-only")
+        assert world.changed() == set()
+        assert "not configured" in refusal("--stage", "other")
         assert "not configured" in refusal()
-        user.run("deploy released --yes")
         with computer(copy_of_regrow(tmp_path / "other"), **world.of_functions) as colleague:
             colleague.run("settings set REGROW_WORKER_PROFILES gpu --yes")
         assert "other values of REGROW_WORKER_PROFILES" in refusal("--stage", "released")
-        user.run("deploy released --yes")
+        user.run("deploy released --stage-only")
         before = configurations(world)
         assert chalice_deploy(checkout, "--stage", "released").returncode == 0
         assert configurations(world) == before
@@ -86,7 +93,7 @@ def test_chalice_does_not_upgrade_because_it_would_enforce_an_incomplete_record(
         (new / ".chalice/config.json").write_text((old / ".chalice/config.json").read_text())
         refused = chalice_deploy(new, "--stage", "released")
         assert refused.returncode == 1
-        assert refused.stderr.strip().endswith("regrow deploy released")
+        assert refused.stderr.strip().endswith(MEND)
 
 
 @pytest.mark.before_release

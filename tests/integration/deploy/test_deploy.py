@@ -13,6 +13,7 @@ from botocore.exceptions import ClientError
 from click.testing import CliRunner
 
 from lab.paths import CHECKOUT
+from regrow.aws.account_rules import AccountRules
 from regrow.aws.names import stack as stack_name
 from regrow.aws.stack import describe, ensure_stack
 from regrow.aws.template_files import ISSUER
@@ -21,6 +22,7 @@ from regrow.cli import main
 from regrow.deploy import deploying as command
 from regrow.deploy.alert_targets import AlertTargets
 from regrow.deploy.chalice_run import CHALICE
+from regrow.deploy.chalice_stage import prepare_stage
 from regrow.deploy.deploying import table
 from regrow.deploy.monitoring.limits import limits_with
 from regrow.deploy.packaging.chalice_project import Network
@@ -412,6 +414,19 @@ def test_chalice_deploys_from_the_checkout_once_the_cluster_has_been_deployed(si
     command.remove("own", session=site.session, source=site.checkout)
     assert functions_of(site, "own") == {}
     assert "own" not in (site.checkout / ".chalice" / "config.json").read_text()
+
+
+def test_a_stage_from_the_account_equals_the_one_of_the_deployment(site, tmp_path):
+    network, rules = Network(("subnet-1",), ("sg-1",)), AccountRules(tags={"team": "a"})
+    command.deploy("same", session=site.session, source=site.checkout, network=network, rules=rules)
+    clone = tmp_path / "clone"
+    with pytest.raises(DeploymentError, match="no checkout of Regrow"):
+        prepare_stage("same", site.session, clone)
+    (clone / ".chalice").mkdir(parents=True)
+    prepare_stage("same", site.session, clone)
+    for name in ("config.json", "deployed/same.json"):
+        first, second = (one / ".chalice" / name for one in (site.checkout, clone))
+        assert json.loads(first.read_text()) == json.loads(second.read_text())
 
 
 def test_the_command_prints_its_result_as_json(site: Site) -> None:

@@ -132,6 +132,31 @@ def test_irrelevant_messages_in_a_batch_are_logged_and_delay_no_others(
     assert dropped == [read for read in INBOX["inbox-batch"] if isinstance(read, str)]
 
 
+@pytest.mark.parametrize("name", ["ec2-terminated", "health-scheduled", "ec2-pending"])
+def test_a_bare_event_does_what_it_does_in_the_inbox_and_is_answered(account, name):
+    answer = account.invoke("intake", sample(name))
+    passes = [{"machine": one.instance, "reason": one.reason} for one in account.looks()]
+    assert answer["passes"] == passes
+    assert bool(answer["ignored"]) == (not passes) == (name == "ec2-pending")
+    assert account.invoke("intake", queued(name)) == answer
+
+
+@pytest.mark.parametrize(
+    ("payload", "cause"),
+    [
+        ({}, "empty"),
+        (["event"], "no JSON object"),
+        ({"do": "drill"}, "belongs to the function drill"),
+        ({"Records": [{"body": {}}]}, "string as its body"),
+        ({"Records": None}, "string as its body"),
+    ],
+)
+def test_intake_names_what_is_wrong_with_a_payload(account, payload, cause):
+    with pytest.raises(RefusedError, match=cause):
+        account.invoke("intake", payload)
+    assert account.looks() == []
+
+
 def test_a_failed_launch_has_its_own_metric(
     account: Account, capsys: pytest.CaptureFixture[str]
 ) -> None:
