@@ -22,7 +22,7 @@ _of_moto = ServiceQuotasBackend.get_service_quota
 def _service_quota(self: Any, service_code: str, quota_code: str) -> dict[str, Any]:
     vcpus = restrictions().vcpus
     if vcpus is None or (service_code, quota_code) != ("ec2", "L-1216C47A"):
-        return _of_moto(self, service_code, quota_code)
+        return dict(_of_moto(self, service_code, quota_code))
     return {"ServiceCode": service_code, "QuotaCode": quota_code, "Value": float(vcpus)}
 
 

@@ -82,6 +82,7 @@ def create(
     from regrow.cluster.create.dns import protect_dns
     from regrow.cluster.create.previewing import as_text, entries_of
     from regrow.cluster.create.waiting import Waiter
+    from regrow.deploy.packaging.build_folder import cache
     from regrow.deploy.packaging.package import prebuild_package
 
     if at and not from_backup:
@@ -105,7 +106,7 @@ def create(
             if restore := preview.creation.restore:
                 click.echo(as_text(entries_of([restore])), err=True)
             click.echo(preview.remarks(), err=True)
-        prebuild_package(PROJECT, progress.say)
+        prebuild_package(PROJECT, cache(), progress.say)
         waits = spec.pod_network is not None if wait is None else wait
         waiter = Waiter(account, spec.name, progress.say) if waits else None
         created = creating.create(

@@ -34,6 +34,7 @@ from regrow.cluster.file.cluster_spec import read_spec
 from regrow.cluster.file.first_file import KUBERNETES
 from regrow.connecting.tunnel import find_plugin
 from regrow.deploy.deploying import is_aws, reject_ended_runtime
+from regrow.deploy.packaging import build_folder
 from regrow.deploy.packaging.package import prebuild_package
 from regrow.errors import (
     IN_TROUBLE,
@@ -103,7 +104,7 @@ def run_trial(
         if not prices.problem:
             report.answers.give("prices", hourly is not None)
         confirmation.about(account).ask(plan.plan_text(name, scripts, fit, cost, str(report.file)))
-        prebuild_package(PROJECT, say)
+        prebuild_package(PROJECT, build_folder.cache(), say)
         # A report that cannot be written must stop the trial before it makes anything.
         report.write()
         ends_at = datetime.now(UTC) + timedelta(minutes=plan.deadline_min(scenes_min))

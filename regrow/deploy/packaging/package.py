@@ -31,7 +31,6 @@ from chalice.deploy.packager import DependencyBuilder, LambdaDeploymentPackager
 from chalice.utils import UI, OSUtils
 
 from regrow.basics.errors import DeploymentError
-from regrow.deploy.packaging import build_folder
 from regrow.deploy.packaging.chalice_project import Project, write_project
 from regrow.deploy.packaging.lazy_imports import defer_imports
 from regrow.deploy.packaging.small_models import write_small_models
@@ -127,12 +126,12 @@ def build_package(project: Project, cache: Path, say: Say) -> Package:
     return package
 
 
-def prebuild_package(source: Path, say: Say) -> None:
+def prebuild_package(source: Path, cache: Path, say: Say) -> None:
     """Build the package into the cache, so that a failure comes before the first change in AWS."""
     with tempfile.TemporaryDirectory() as folder:
         project = Project(Path(folder), "prebuilt")
         write_project(source, project)
-        build_package(project, build_folder.cache(), say)
+        build_package(project, cache, say)
 
 
 def _packager() -> LambdaDeploymentPackager:
