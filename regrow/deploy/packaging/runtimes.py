@@ -16,8 +16,7 @@ ENDS = {
 def ended_runtime(version: tuple[int, ...], today: date) -> str | None:
     """Return a message that says what to use instead of an unsupported Python version, or None.
 
-    `version` is a pair such as (3, 12). Only those in ENDS count as supported. Lambda's API also
-    accepts the previews of newer ones, which AWS may change or withdraw without notice.
+    `version` is a pair such as (3, 12). Only those in ENDS count as supported.
     """
     supported = []
     for known, ends in ENDS.items():
@@ -26,16 +25,26 @@ def ended_runtime(version: tuple[int, ...], today: date) -> str | None:
     if version in supported:
         return None
     python = ".".join(map(str, version))
-    if version > max(ENDS):
-        newest = ".".join(map(str, max(ENDS)))
-        return (
-            f"Regrow's functions get the Python that runs this command, and Regrow knows no Lambda "
-            f"runtime python{python} that AWS supports in production. Install Python {newest} and "
-            f"use that, for example with: pipx reinstall regrow --python python{newest}"
-        )
+    if too_new := too_new_runtime(version):
+        return too_new
     problem = f"Lambda no longer creates functions with python{python}"
     if not supported:
         return f"{problem}: use a newer Regrow and a newer Python"
     oldest_version = min(supported)
     oldest = ".".join(map(str, oldest_version))
     return f"{problem}: run this with Python {oldest} or newer"
+
+
+def too_new_runtime(version: tuple[int, ...]) -> str | None:
+    """Return a message that says what to use instead of a Python that ENDS lacks yet, or None.
+
+    Lambda's API also accepts preview runtimes, which AWS may change or withdraw without notice.
+    """
+    if version <= max(ENDS):
+        return None
+    python, newest = (".".join(map(str, one)) for one in (version, max(ENDS)))
+    return (
+        "Regrow's functions get the Python that runs this command, and Regrow knows no Lambda "
+        f"runtime python{python} that AWS supports in production. Install Python {newest} and "
+        f"use that, for example with: pipx reinstall regrow --python python{newest}"
+    )

@@ -136,6 +136,15 @@ def test_uninstall_removes_wiped_functions(tmp_path, options):
         assert world.left_in_aws() == []
 
 
+def test_install_builds_the_package_before_its_first_change(tmp_path):
+    checkout = copy_of_regrow(tmp_path / "checkout")
+    (checkout / "functions" / "broken.py").write_text("def")
+    with recorded(tmp_path) as world, computer(checkout, **world.of_functions) as user:
+        world.changed()
+        assert "does not compile" in user.run(INSTALL, 1).stderr
+        assert world.changed() == set()
+
+
 def test_settings_come_from_a_function_that_an_interrupted_run_has_not_reached():
     intact = {"Environment": {"Variables": {"REGROW_MODE": "observe"}}}
     previous = PreviousDeployment("prod", {"remediate": {}, "sweep": intact}, None)

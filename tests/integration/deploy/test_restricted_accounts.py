@@ -419,3 +419,11 @@ def test_the_trial_offers_the_scenes_that_fit_a_small_quota(site):
     assert (spec.cluster["ControlPlaneCount"], spec.workers["worker"]["DesiredCount"]) == ("1", "1")
     assert [one.result for one in checked(18, "stopped", "renew")[1]] == ["ok"]
     assert [one.result for one in checked(5, "renew")[1]] == ["fail"]
+
+
+@pytest.mark.parametrize("command", [("create", str(FILE)), ("deploy", "mine")])
+def test_a_package_that_cannot_be_built_stops_before_the_first_change(site, monkeypatch, command):
+    monkeypatch.setenv("PIP_NO_INDEX", "1")
+    read_with_image(site)
+    with changing_nothing(site):
+        assert "pip could not fetch" in regrow(*command, "--yes", exit_code=1).stderr
