@@ -15,16 +15,12 @@ Parsed = TypeVar("Parsed")
 
 
 class Setting(NamedTuple, Generic[Value]):
-    """`default_text` is the default as the operator would type it, or empty if there is none.
-
-    `older_name` works too. If both names are set, their values must agree.
-    """
+    """`default_text` is the default as the operator would type it, or empty if there is none."""
 
     name: str
     kind: Kind[Value]
     default_text: str
     meaning: str
-    older_name: str
 
     @property
     def default(self) -> Value:
@@ -40,11 +36,9 @@ class Setting(NamedTuple, Generic[Value]):
 ALL: list[Setting[Any]] = []
 
 
-def _row(
-    name: str, kind: Kind[Value], default: str, meaning: str, *, older_name: str = ""
-) -> Setting[Value]:
+def _row(name: str, kind: Kind[Value], default: str, meaning: str) -> Setting[Value]:
     """Add a setting to `ALL`, and return it."""
-    setting = Setting(name, kind, default, meaning, older_name)
+    setting = Setting(name, kind, default, meaning)
     ALL.append(setting)
     return setting
 
@@ -56,7 +50,7 @@ _MAX_HOOK_S = 172_800
 MODE = _row("REGROW_MODE", one_of("heal", "by-group", "observe"), "heal",
     "where Regrow acts: heal, by-group or observe")
 ALERT_LEVEL = _row("REGROW_ALERT_LEVEL", one_of("trouble", "outcome", "all"), "trouble",
-    "which alerts you get: trouble, outcome or all", older_name="REGROW_TELL")
+    "which alerts you get: trouble, outcome or all")
 MONITORING = _row("REGROW_MONITORING", one_of("full", "minimal"), "full",
     "full, or minimal: only the alarms about Regrow itself")
 MAX_IN_FLIGHT = _row("REGROW_MAX_IN_FLIGHT", number(1, 100), "2",
@@ -75,14 +69,14 @@ CONTROL_PLANES = _row("REGROW_CONTROL_PLANES", one_of("off", "save", "heal"), "o
     "control planes that join by your script: off, save or heal")
 SNAPSHOT_EVERY = _row("REGROW_SNAPSHOT_EVERY_S", seconds(1800, 86_400), "3600",
     "how often Regrow takes a snapshot of etcd")
-FREQUENT_SNAPSHOT = _row("REGROW_FREQUENT_SNAPSHOT_S", seconds(60, 1800), "",
-    "how often the control planes take one in between")
-RESTORE_WAIT = _row("REGROW_RESTORE_WAIT_S", seconds(10, 3600), "120",
-    "the wait before an automatic restore")
-RESTORE = _row("REGROW_RESTORE", one_of("ask", "survivor", "snapshot"), "ask",
-    "what Regrow restores by itself: ask, survivor or snapshot")
-REHEARSE = _row("REGROW_REHEARSE", kinds.YES_OR_NO, "no",
-    "yes rehearses a restore each day, beside the serving etcd")
+FREQUENT_SNAPSHOT = _row("REGROW_FREQUENT_SNAPSHOT_S", kinds.seconds_or_none(60, 1800), "60",
+    "how often created control planes take one in between, or none")
+RESTORE_WAIT = _row("REGROW_RESTORE_WAIT_S", seconds(10, 3600), "10",
+    "the wait before an automatic restore that loses little")
+RESTORE = _row("REGROW_RESTORE", one_of("ask", "survivor", "snapshot"), "survivor",
+    "automatic restores in a created cluster: ask, survivor, snapshot")
+REHEARSE = _row("REGROW_REHEARSE", kinds.YES_OR_NO, "",
+    "rehearse a restore each day; without it, if healed and CAs saved")
 BACK_UP_AUTHORITIES = _row("REGROW_BACK_UP_AUTHORITIES", kinds.YES_OR_NO, "yes",
     "no records that you chose not to save the certificate authorities")
 AUTHORITIES_KEY = _row("REGROW_AUTHORITIES_KEY", kinds.KMS_KEY, "",
@@ -90,7 +84,7 @@ AUTHORITIES_KEY = _row("REGROW_AUTHORITIES_KEY", kinds.KMS_KEY, "",
 REPLACE_BROKEN_AFTER = _row("REGROW_REPLACE_BROKEN_AFTER_S", seconds(30, 43_200), "900",
     "the wait before a broken control plane is replaced")
 RENEW_CERTIFICATES = _row("REGROW_RENEW_CERTIFICATES", kinds.YES_OR_NO, "",
-    "yes or no; without it, only in created clusters")
+    "yes or no; without it, on healed control planes with CA keys")
 DEFRAGMENT = _row("REGROW_DEFRAGMENT", kinds.YES_OR_NO, "",
     "free space in etcd: yes or no; without it, in created clusters")
 JOIN_DEADLINE = _row("REGROW_JOIN_DEADLINE_S", seconds(30, 7200), "480",
@@ -102,7 +96,7 @@ WORKER_PROFILES = _row("REGROW_WORKER_PROFILES", kinds.PROFILES, "",
 ENFORCE_PROFILES = _row("REGROW_ENFORCE_PROFILES",
     one_of("off", "control-planes", "workers", "all"), "all",
     "refuse other profiles: off, control-planes, workers or all")
-RENEW_DRAIN_FIRST = _row("REGROW_RENEW_DRAIN_FIRST", kinds.YES_OR_NO, "no",
+RENEW_DRAIN_FIRST = _row("REGROW_RENEW_DRAIN_FIRST", kinds.YES_OR_NO, "yes",
     "yes lets a renewal drain a worker whose PDB allows no eviction")
 RENEW_SETTLE = _row("REGROW_RENEW_SETTLE_S", seconds(0, 3600), "300",
     "how long a new control plane serves before the next renewal")
@@ -128,10 +122,10 @@ DRAIN_STUCK = _row("REGROW_DRAIN_STUCK_S", number(1, _MAX_HOOK_S), "",
     "the longest wait for a pod after its grace period")
 REBALANCE = _row("REGROW_REBALANCE", one_of("ignore", "cordon", "drain"), "cordon",
     "after a rebalance recommendation: ignore, cordon or drain")
-MARK_PODS = _row("REGROW_MARK_PODS", kinds.YES_OR_NO, "no",
+MARK_PODS = _row("REGROW_MARK_PODS", kinds.YES_OR_NO, "yes",
     "yes marks the pods of a silent host as not Ready within seconds")
-SAVE_JOURNALS = _row("REGROW_SAVE_JOURNALS", kinds.YES_OR_NO, "no",
-    "yes saves a machine's journals before a repair, as evidence")
+SAVE_JOURNALS = _row("REGROW_SAVE_JOURNALS", kinds.YES_OR_NO, "yes",
+    "yes saves a created machine's journals before a repair")
 MOVE_PODS = _row("REGROW_MOVE_PODS", kinds.YES_OR_NO, "yes",
     "whether Regrow moves stateless pods off silent hosts")
 IMPAIRED_AFTER = _row("REGROW_IMPAIRED_AFTER_S", seconds(5, 86_400), "120",
@@ -139,18 +133,18 @@ IMPAIRED_AFTER = _row("REGROW_IMPAIRED_AFTER_S", seconds(5, 86_400), "120",
 SILENT_AFTER = _row("REGROW_SILENT_AFTER_S", seconds(5, 86_400), "180",
     "the wait before repair, if a kubelet is silent")
 REPAIR_IMPAIRED = _row("REGROW_REPAIR_IMPAIRED", kinds.REPAIR_STEPS, "replace",
-    "the repair steps if EC2's status checks fail too", older_name="REGROW_LADDER_IMPAIRED")
+    "the repair steps if EC2's status checks fail too")
 # The reboot gets a long wait, because EC2 forces it on a hanging machine only after minutes.
 REPAIR_SILENT = _row("REGROW_REPAIR_SILENT", kinds.REPAIR_STEPS, "restart=90 reboot=420 replace",
-    "the repair steps if a kubelet is silent", older_name="REGROW_LADDER_SILENT")
-FAST_REPLACE = _row("REGROW_FAST_REPLACE", kinds.YES_OR_NO, "no",
+    "the repair steps if a kubelet is silent")
+FAST_REPLACE = _row("REGROW_FAST_REPLACE", kinds.YES_OR_NO, "yes",
     "yes replaces a dead host at once, and skips its shutdown")
-REPAIR_FLAPPING = _row("REGROW_REPAIR_FLAPPING", kinds.YES_OR_NO, "no",
+REPAIR_FLAPPING = _row("REGROW_REPAIR_FLAPPING", kinds.YES_OR_NO, "yes",
     "yes also repairs a worker that fails briefly but often")
 MAX_UNAVAILABLE_PERCENT = _row("REGROW_MAX_UNAVAILABLE_PERCENT", number(1, 100), "20",
-    "the share of a group that may be unavailable", older_name="REGROW_UNWELL_PERCENT")
+    "the share of a group that may be unavailable")
 MAX_UNAVAILABLE_COUNT = _row("REGROW_MAX_UNAVAILABLE_COUNT", number(0, 100), "1",
-    "so many machines of a group may always be unavailable", older_name="REGROW_UNWELL_FLOOR")
+    "so many machines of a group may always be unavailable")
 REPLACED_AN_HOUR = _row("REGROW_REPLACED_AN_HOUR", number(0, 100), "3",
     "unhealthy machines of a group that are replaced in an hour")
 # fmt: on

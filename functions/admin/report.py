@@ -179,7 +179,7 @@ def _expiry(expiry: Expiry) -> ExpiryReport:
         "file": certificate.file,
         "at": certificate.not_after.isoformat(),
         "renewed_by": expiry.renewed_by,
-        "renew_at": certificate.renew_at.isoformat() if expiry.renewed_by == "regrow" else None,
+        "renew_at": to_json_data(expiry.renew_at),
     }
 
 

@@ -23,8 +23,9 @@ from lab.drills.drains.spot import advise_to_leave, lose_a_spot_worker
 from lab.drills.drains.spot_storm import interrupt_many
 from lab.drills.helpers.restore_setup import (
     AS_INIT,
-    JOURNALS,
-    SHORT_WAIT,
+    ASK,
+    HOURLY,
+    LONG_WAIT,
     SNAPSHOT,
     SURVIVOR,
     with_lines,
@@ -39,6 +40,7 @@ from lab.drills.helpers.setup import (
 )
 from lab.drills.installing.secrets_key import disable_the_key
 from lab.drills.installing.upgrade_kubernetes import upgrade_kubernetes
+from lab.drills.installing.upgrade_open_work import upgrade_with_open_work
 from lab.drills.installing.upgrade_regrow import upgrade, upgrade_released_cluster
 from lab.drills.joins.foreign_machine import meet_a_stranger
 from lab.drills.joins.hostile_join import join_as_another
@@ -362,7 +364,6 @@ _ALL = (
         "a worker fails with a known line in its journal, and then the host of another one dies",
         "the alert names the cause, the command and the page show the line, and no repair is late",
         fail_two_workers,
-        with_lines(JOURNALS),
     ),
     Kind(
         "storm",
@@ -458,6 +459,17 @@ _ALL = (
         ends_world=True,
     ),
     Kind(
+        "from-release-busy",
+        "the released version is upgraded while a drain, a renewal and a restore are open",
+        "this version finishes each of them, and shows the history of the released one",
+        upgrade_with_open_work,
+        control_planes=3,
+        deploys_released=True,
+        released_image=True,
+        released_stacks=True,
+        ends_world=True,
+    ),
+    Kind(
         "key-disabled",
         "the KMS key of the secrets is disabled while a worker dies, and later it is deleted",
         "an alert says what has stopped, no machine is harmed, the cluster heals once the key is "
@@ -544,6 +556,7 @@ _ALL = (
         "two of three control planes are killed at once, and Regrow may not restore by itself",
         "Regrow changes nothing and sends one alert, until `regrow restore` restores etcd",
         lose_the_quorum,
+        with_lines(*ASK),
         control_planes=3,
         workers=1,
     ),
@@ -572,7 +585,7 @@ _ALL = (
         "Regrow restores the newest snapshot on a new machine, and only the writes after the "
         "reported revision are lost",
         automatic_restore.lose_all,
-        with_lines(*SNAPSHOT),
+        with_lines(*SNAPSHOT, LONG_WAIT),
         alerts=("etcd-quorum-lost", "restore-planned", "restore-finished"),
         control_planes=3,
         workers=1,
@@ -583,7 +596,7 @@ _ALL = (
         "all control planes are killed after etcd has raised NOSPACE",
         "Regrow restores the snapshot of that time, and the API accepts writes",
         bad_snapshots.lose_all_while_full,
-        with_lines(*SNAPSHOT, SHORT_WAIT),
+        with_lines(*SNAPSHOT),
         workers=1,
     ),
     Kind(
@@ -591,7 +604,7 @@ _ALL = (
         "all control planes are killed, and the newest snapshot is damaged",
         "Regrow waits for the operator, and `regrow restore` takes the snapshot before it",
         bad_snapshots.lose_all_with_a_damaged_snapshot,
-        with_lines(*SNAPSHOT, SHORT_WAIT),
+        with_lines(*SNAPSHOT),
         workers=1,
     ),
     Kind(
@@ -599,7 +612,7 @@ _ALL = (
         "all control planes are killed, and Regrow's table is empty",
         "Regrow waits for the operator, and `regrow restore` takes the bucket's newest snapshot",
         bad_snapshots.lose_all_with_a_new_table,
-        with_lines(*SNAPSHOT, SHORT_WAIT),
+        with_lines(*SNAPSHOT),
         workers=1,
     ),
     Kind(
@@ -607,7 +620,7 @@ _ALL = (
         "a restore is rehearsed on a good cluster, and then with each of five faults",
         "each fault gets an alert that names it, etcd serves on, and no copy and no access is left",
         rehearse,
-        with_lines(*SNAPSHOT, 'settings.REGROW_REHEARSE = "yes"'),
+        with_lines(*AS_INIT, HOURLY),
         workers=1,
     ),
     Kind(
@@ -625,6 +638,7 @@ _ALL = (
         "the run-book's commands restore etcd from a survivor and from a snapshot, and Regrow then "
         "completes the cluster",
         restore_by_hand,
+        with_lines(*ASK),
         control_planes=3,
         workers=1,
         ends_world=True,

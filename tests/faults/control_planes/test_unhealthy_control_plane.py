@@ -31,7 +31,7 @@ from tests.faults.helpers.unhealthy_control_planes import (
     tried,
 )
 from tests.faults.helpers.unhealthy_workers import READS, TELLS
-from tests.model.builders import NOW, ONE, TWO, machine
+from tests.model.builders import NOW, ONE, ONLY_ASKED, TWO, machine
 from tests.model.etcds import etcd_member
 from tests.model.world import Call, Crash, World
 from tests.model.worlds import CONTROL_PLANES, kill, launch, let_go
@@ -165,7 +165,7 @@ def test_a_machine_whose_own_etcd_or_api_server_is_dead_is_neither_rebooted_nor_
 ) -> None:
     world = a_plane(size)
     dies(world)
-    run_for(world, timedelta(hours=2))
+    run_for(world, timedelta(hours=2), settings=ONLY_ASKED)
     assert set(tried(world)) == {"restart"}
     assert (world.effects, world.violations) == ([], [])
     about = f"repair-exhausted {SECOND}"
@@ -178,16 +178,16 @@ def test_a_machine_whose_own_etcd_or_api_server_is_dead_is_neither_rebooted_nor_
     ("dies", "returns"), [(etcd_dies, etcd_returns), (api_server_dies, api_server_returns)]
 )
 @pytest.mark.parametrize("minutes", [2, 5, 9, 30])
-@pytest.mark.parametrize("ladder", ["restart=90 reboot=180 replace", "reboot replace", "replace"])
+@pytest.mark.parametrize("sequence", ["restart=90 reboot=180 replace", "reboot replace", "replace"])
 def test_a_kubelet_gets_time_to_report_again_when_its_api_server_is_back(
-    ladder: str,
+    sequence: str,
     minutes: int,
     dies: Callable[[World], None],
     returns: Callable[[World], None],
 ) -> None:
     world = a_plane()
     ours = world.groups[CONTROL_PLANES]
-    world.groups[CONTROL_PLANES] = replace(ours, tags={REPAIR_SILENT_TAG: ladder})
+    world.groups[CONTROL_PLANES] = replace(ours, tags={REPAIR_SILENT_TAG: sequence})
     dies(world)
     run_for(world, minutes * MINUTE)
     world.silent[SECOND] = world.unserved[SECOND]
