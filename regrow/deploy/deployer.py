@@ -163,11 +163,15 @@ class Deployer:
         self._token_readers = TokenReaders(previous, self._settings, self._secrets_key.key)
 
     def checks(self) -> list[Change]:
-        """Return the check of the caller's permissions. It must precede all other changes."""
+        """Return the checks of the permissions and the package. They must precede all changes."""
         needs = [*self._secrets_key.needs(), *self._token_readers.needs()]
         needs += new_default_needs(self._previous, self._settings)
         needs += self._backups.needs() if self._backups else ()
-        return list(permission_checks(needs, self._session))
+        checks = list(permission_checks(needs, self._session))
+        # If functions exist, the plan has built the package to compare it with theirs.
+        if not self._previous.functions:
+            checks.append(Change(Action.CHECK, "the functions' package", lambda _: self.package))
+        return checks
 
     def plan(self, before_functions: Iterable[Change] = (), *, checks_hooks: bool = True) -> Plan:
         """Make all checks, and return the difference. This changes nothing in the account.

@@ -18,6 +18,7 @@ from regrow.aws.global_names import GlobalNames
 from regrow.aws.groups import groups_with
 from regrow.aws.lookups import if_allowed
 from regrow.aws.preflight import Check
+from regrow.aws.private_subnet import private_subnet_advice
 from regrow.aws.quotas import concurrency_checks
 from regrow.aws.template_files import REMEDIATOR, SNAPSHOTS, with_long_names
 from regrow.aws.way_out import endpoint_warnings, refuse_closed_subnets
@@ -269,6 +270,9 @@ def _outgoing_network(network: Network | None, api_url: str, ec2: Any) -> Iterat
                 f"\nIf everybody may reach the API at {api_url}, the functions can also run "
                 f"outside of a VPC: {follow_up('regrow', 'install', '--subnet-ids', OUTSIDE_VPC)}"
             )
+        with if_allowed(lambda _: None):
+            if commands := private_subnet_advice(subnets, network.security_group_ids, ec2):
+                fix += f"\n{commands}"
         text = f"the functions would run in {subnet_ids} with {security_group_ids}"
         yield Check("fail", text, fix)
         return

@@ -88,6 +88,7 @@ def test_the_refusal_of_public_subnets_names_the_alternative(public_subnet, api,
     (check,) = network_checks(network, api, boto3.client("ec2", "us-east-1"))
     assert check.result == "fail"
     assert "regrow install --subnet-ids A,B --security-group-ids SG" in check.fix
+    assert f"aws ec2 create-nat-gateway --subnet-id {public_subnet}" in check.fix
     assert ("regrow install --subnet-ids none" in check.fix) is offered
 
 
