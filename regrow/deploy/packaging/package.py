@@ -31,8 +31,9 @@ from chalice.deploy.packager import DependencyBuilder, LambdaDeploymentPackager
 from chalice.utils import UI, OSUtils
 
 from regrow.basics.errors import DeploymentError
-from regrow.deploy.packaging.chalice_project import Project
+from regrow.deploy.packaging.chalice_project import Project, write_project
 from regrow.deploy.packaging.lazy_imports import defer_imports
+from regrow.deploy.packaging.runtimes import too_new_runtime
 from regrow.deploy.packaging.small_models import write_small_models
 
 Say = Callable[[str], None]
@@ -95,6 +96,8 @@ def build_package(project: Project, cache: Path, say: Say) -> Package:
     Raises DeploymentError if the build fails, if the installed chalice is not the pinned one, or if
     the zip is larger than Lambda accepts.
     """
+    if too_new := too_new_runtime(sys.version_info[:2]):
+        raise DeploymentError(too_new)
     if chalice.__version__ != CHALICE_VERSION:
         pip = shlex.join([sys.executable, "-m", "pip", "install", f"chalice=={CHALICE_VERSION}"])
         raise DeploymentError(
@@ -124,6 +127,14 @@ def build_package(project: Project, cache: Path, say: Say) -> Package:
             f"{LARGEST_ZIP_BYTES / 1e6:.1f} MB; see what requirements.txt adds"
         )
     return package
+
+
+def prebuild_package(source: Path, cache: Path, say: Say) -> None:
+    """Build the package into the cache, so that a failure comes before the first change in AWS."""
+    with tempfile.TemporaryDirectory() as folder:
+        project = Project(Path(folder), "prebuilt")
+        write_project(source, project)
+        build_package(project, cache, say)
 
 
 def _packager() -> LambdaDeploymentPackager:
