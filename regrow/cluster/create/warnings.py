@@ -57,7 +57,7 @@ def warnings_about(spec: ClusterSpec, checked: Checked) -> list[str]:
     most = count + sum(int((workers | one)["Maximum"]) for one in spec.workers.values())
     found = (
         warning,
-        lost_zone_warning(groups) if spec.cluster.get("SurviveZones") == "true" else None,
+        lost_zone_warning(groups) if spec.survives_zones else None,
         *(volume_warnings(groups) if checked.has_volumes else ()),
         _too_few_addresses(spec, most),
         *size_warnings(most),

@@ -110,8 +110,8 @@ def test_a_manifest_shows_that_a_cluster_has_volumes(fields, has_volumes, tmp_pa
     ],
 )
 def test_survive_zones_needs_a_group_that_can_launch_in_another_zone(workers, warns):
-    assert ("despite survive_zones" in str(about(workers, survive_zones=True))) is warns
-    assert about(workers) == []
+    assert ("despite survive_zones" in str(about(workers))) is warns
+    assert about(workers, survive_zones=False) == []
 
 
 @pytest.mark.parametrize(
