@@ -384,7 +384,7 @@ def describe(
             f'name = "{cluster.name}"',
             f'image = "{image}"',
             pods,
-            *(["survive_zones = true"] if zones > ZONES else fixed_and_quick),
+            *(fixed_and_quick if zones <= ZONES else ()),
             f"network = {{ subnets = {subnet_ids} }}",
             f"control_planes.count = {control_planes}",
             *(f"workers.{group}.count = {workers}" for group in groups),

@@ -134,7 +134,7 @@ KINDS = {
         ExistingKind(
             "own-certificates",
             "a certificate of the only control plane of such a cluster has 50 days left",
-            "Regrow warns, and renews it in place only after the owner has allowed that",
+            "Regrow warns, and renews it in place this early only after the owner has asked for it",
             partial(play_scenes, scenes=renew_when_allowed),
             one_control_plane,
         ),

@@ -232,7 +232,7 @@ _ALL = (
     ),
     Kind(
         "silent-host",
-        "the host of a worker dies, in a group that replaces dead hosts at once",
+        "the host of a worker dies, in a group with the default waits",
         "its stateless pods are Ready elsewhere while EC2 still reports it as running, its volume "
         "moves only after EC2 reports it as terminated, and two pods never write into it",
         lose_a_silent_host,
@@ -389,10 +389,11 @@ _ALL = (
     ),
     Kind(
         "renew-blocked",
-        "a disruption budget blocks a renewal before its start and after its first launch, and "
-        "the operator stops it",
+        "a disruption budget blocks a renewal that may not drain first, before its start and after "
+        "its first launch, and the operator stops it",
         "`regrow status` names the budget, and no pod moves",
         worker_renewal.renew_against_a_budget,
+        with_lines('settings.REGROW_RENEW_DRAIN_FIRST = "no"'),
     ),
     Kind(
         "renew-window",
@@ -509,7 +510,7 @@ _ALL = (
     ),
     Kind(
         "leader-marks",
-        "the drill leader, while Regrow may mark pods as not Ready",
+        "the drill leader, with a watch on the marks of pods",
         "no pod of a worker is marked",
         unmarked(lose_the_leader),
         marking(),

@@ -33,12 +33,13 @@ def renew_when_allowed(cluster: OwnCluster) -> None:
     aws.world.shell(machine, f"echo '{pem}' > {_PKI}/apiserver.crt")
     drill.regrow("install", "--yes")
     alerts = cluster.subscribe()
-    drill.regrow("protect", "--yes")
+    # The etcd of a rehearsal would count as a service that has restarted.
+    drill.regrow("protect", "--no-rehearse", "--yes")
     drill.regrow("heal", GROUP, "--yes")
     cluster.wait("an alert warns", lambda: bool(alerts.heard(name="certificates-expire")), 420)
     drill.timeline.note(drill.regrow("status"))
-    is_untouched = renewer() == "you" and left() <= _LEFT
-    cluster.judge(Finding("Regrow leaves the renewal to you", is_untouched, f"{left()} left"))
+    waits = renewer() == "regrow" and left() <= _LEFT
+    cluster.judge(Finding("Regrow waits for the last 30 days", waits, f"{left()} left"))
     before = cluster.services()
     with cluster.without_denials(), cluster.keeping_writes("the renewal", 1):
         drill.regrow("settings", "set", "REGROW_RENEW_CERTIFICATES", "yes", "--yes")

@@ -1,4 +1,4 @@
-"""Drills in which Regrow renews the workers. They keep Regrow's default settings."""
+"""Drills in which Regrow renews the workers."""
 
 from __future__ import annotations
 

@@ -25,7 +25,7 @@ _LINE = "NVRM: Xid (PCI:0000:00:1e): 79, GPU has fallen off the bus."
 _EVENT = "GpuFellOffTheBus"
 _TOKEN = "abcdef.0123456789abcdef"  # noqa: S105
 _HOSTILE = "<script>alert(1)</script> \x1b[2J <!channel>"
-_TAGS = {**SOON, f"condition:{CONDITION}:{REASON}": "after=0 replace", "fast-replace": "yes"}
+_TAGS = {**SOON, f"condition:{CONDITION}:{REASON}": "after=0 replace"}
 PAGE = CHECKOUT / "build/drills/evidence-incident.html"
 
 

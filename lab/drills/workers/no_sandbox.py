@@ -12,13 +12,11 @@ from typing import Any
 from lab.cluster import Cluster, wait_for
 from lab.drills.context import DrillContext, DrillResult
 from lab.drills.helpers.stolen_token import run_in
-from lab.drills.workers.unhealthy import REBOOT, forget_tries, judge_repair_steps, policy
+from lab.drills.workers.unhealthy import REBOOT, forget_tries, judge_repair_steps
 from lab.machines.files import POD_NETWORK_FILE
 from regrow.checks.findings import Finding, before_kill, judge_none
 from regrow.checks.news import steps_of
 
-RULE = {"condition:NoPodSandbox": "reboot=600 replace"}
-"""The rule of `regrow init`."""
 NAMESPACE = "sandboxes"
 _ALERT_WITHIN_S = 14 * 60
 _IMAGE = "registry.k8s.io/pause:3.10.2"
@@ -49,68 +47,64 @@ def break_network_plugins(drill: DrillContext) -> DrillResult:
     cluster = drill.cluster
     faulty, mended, exhausted, innocent = workers = sorted(cluster.members()[0])[:4]
     forget_tries(cluster)
-    with policy(cluster, RULE):
-        drill.news.about(before_kill(drill.witness, faulty))
-        drill.timeline.begin()
-        _cause_faults(cluster, faulty, mended, exhausted, innocent)
-        drill.show(f"no pod starts anywhere; {exhausted} has no free addresses")
-        boots = {one: drill.witness.nodes[one].boot_id for one in workers}
+    drill.news.about(before_kill(drill.witness, faulty))
+    drill.timeline.begin()
+    _cause_faults(cluster, faulty, mended, exhausted, innocent)
+    drill.show(f"no pod starts anywhere; {exhausted} has no free addresses")
+    boots = {one: drill.witness.nodes[one].boot_id for one in workers}
 
-        def alerted(machine: str, *words: str) -> bool:
-            alerts = drill.alerts.heard(machine, name="node-condition")
-            return any(all(map(alert.says, words)) for alert in alerts)
+    def alerted(machine: str, *words: str) -> bool:
+        alerts = drill.alerts.heard(machine, name="node-condition")
+        return any(all(map(alert.says, words)) for alert in alerts)
 
-        def untouched(promise: str, *machines: str) -> Finding:
-            nodes = drill.witness.nodes
-            touched = [one for one in machines if one not in nodes or not nodes[one].untouched]
-            touched += [
-                one for one in machines if one in nodes and nodes[one].boot_id != boots[one]
-            ]
-            return judge_none(promise, touched)
+    def untouched(promise: str, *machines: str) -> Finding:
+        nodes = drill.witness.nodes
+        touched = [one for one in machines if one not in nodes or not nodes[one].untouched]
+        touched += [one for one in machines if one in nodes and nodes[one].boot_id != boots[one]]
+        return judge_none(promise, touched)
 
-        findings = [
-            drill.expect(
-                "while all Nodes fail, an alert has the kubelet's reason",
-                lambda: alerted(faulty, "read-only file system", "no pod was seen to start"),
-                within_s=_ALERT_WITHIN_S,
+    findings = [
+        drill.expect(
+            "while all Nodes fail, an alert has the kubelet's reason",
+            lambda: alerted(faulty, "read-only file system", "no pod was seen to start"),
+            within_s=_ALERT_WITHIN_S,
+        ),
+        drill.expect(
+            "an alert names the lack of addresses",
+            lambda: alerted(exhausted, "no free addresses"),
+            within_s=90,
+        ),
+        untouched("a plugin that is broken on all Nodes causes no repair", *workers),
+    ]
+    for machine in (mended, innocent):
+        run_in(cluster, machine, "python3", "-c", _MEND)
+    drill.show(f"the plugin works again, except on {faulty}")
+    findings += [
+        drill.expect(
+            "the pods of the faulty worker run elsewhere",
+            lambda: _ready_on(cluster, "faulty") - {faulty} != set(),
+            within_s=drill.healed_within_s,
+        ),
+        drill.expect(
+            "it was rebooted and uncordoned",
+            lambda: (
+                (node := drill.witness.nodes[faulty]).boot_id != boots[faulty] and node.untouched
             ),
-            drill.expect(
-                "an alert names the lack of addresses",
-                lambda: alerted(exhausted, "no free addresses"),
-                within_s=90,
-            ),
-            untouched("a plugin that is broken on all Nodes causes no repair", *workers),
-        ]
-        for machine in (mended, innocent):
-            run_in(cluster, machine, "python3", "-c", _MEND)
-        drill.show(f"the plugin works again, except on {faulty}")
-        findings += [
-            drill.expect(
-                "the pods of the faulty worker run elsewhere",
-                lambda: _ready_on(cluster, "faulty") - {faulty} != set(),
-                within_s=drill.healed_within_s,
-            ),
-            drill.expect(
-                "it was rebooted and uncordoned",
-                lambda: (
-                    (node := drill.witness.nodes[faulty]).boot_id != boots[faulty]
-                    and node.untouched
-                ),
-                within_s=drill.healed_within_s,
-            ),
-            judge_repair_steps(steps_of(drill.news.histories[faulty]), (REBOOT,)),
-        ]
-        _apply(cluster, *_deployments("after", {"nodeName": faulty}))
-        findings += [
-            drill.expect(
-                "pods start on it again", lambda: bool(_ready_on(cluster, "after")), within_s=60
-            ),
-            untouched("no other worker was repaired", mended, exhausted, innocent),
-            judge_none(
-                "no alert blames the worker of the missing Secret, image, volume and handler",
-                [alert.subject for alert in drill.alerts.heard(innocent)],
-            ),
-        ]
+            within_s=drill.healed_within_s,
+        ),
+        judge_repair_steps(steps_of(drill.news.histories[faulty]), (REBOOT,)),
+    ]
+    _apply(cluster, *_deployments("after", {"nodeName": faulty}))
+    findings += [
+        drill.expect(
+            "pods start on it again", lambda: bool(_ready_on(cluster, "after")), within_s=60
+        ),
+        untouched("no other worker was repaired", mended, exhausted, innocent),
+        judge_none(
+            "no alert blames the worker of the missing Secret, image, volume and handler",
+            [alert.subject for alert in drill.alerts.heard(innocent)],
+        ),
+    ]
     return DrillResult(faulty, tuple(findings))
 
 

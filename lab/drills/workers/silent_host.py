@@ -35,8 +35,7 @@ def lose_a_silent_host(drill: DrillContext) -> DrillResult:
 
     close_breakers(drill.cluster)
     fault = "the host of {} dies"
-    tags = {"fast-replace": "yes"}
-    return fail_a_worker(drill, host_dies, fault, tags, (REPLACE,), at_first=move_early)
+    return fail_a_worker(drill, host_dies, fault, {}, (REPLACE,), at_first=move_early)
 
 
 def cut_off_and_return(drill: DrillContext) -> DrillResult:

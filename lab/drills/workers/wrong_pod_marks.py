@@ -27,7 +27,7 @@ Play = Callable[[DrillContext], DrillResult]
 
 
 def marking(before: Groundwork = as_it_is) -> Groundwork:
-    """Let Regrow mark pods, and forget the wrong marks of earlier drills, which would stop it."""
+    """Forget the wrong marks of earlier drills, which would stop Regrow's marks."""
 
     @contextmanager
     def groundwork(cluster: Cluster, witness: Witness) -> Iterator[None]:
