@@ -63,9 +63,9 @@ def alerts(world):
     ("fault", "rhythm"),
     [(not_ready, {}), (silent, {}), (silent, {"down_s": 175, "up_s": 1}), (gpu_fault, {})],
 )
-def test_without_the_setting_flapping_causes_one_alert_and_no_change(fault, rhythm):
+def test_with_its_repair_off_flapping_causes_one_alert_and_no_change(fault, rhythm):
     world = cluster(GPU_RULE)
-    run(world, fault, 60, **rhythm)
+    run(world, fault, 60, settings=NOT_REPAIRED, **rhythm)
     assert (alerts(world), world.effects) == (["node-flapping"], [])
     assert REPAIR_FLAPPING_TAG in world.alerts[0][1]
 

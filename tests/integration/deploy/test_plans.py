@@ -219,7 +219,7 @@ CHANGED_FIELDS = {
     "restore": "survivor",
     "back_up_authorities": False,
     "snapshot_readers": ["arn:aws:iam::123456789012:role/copy-job"],
-    "survive_zones": True,
+    "survive_zones": False,
     "image": None,
     "health_check_interval_s": 20,
     "pod_cidr": "10.244.0.0/16",

@@ -140,7 +140,7 @@ def test_endpoints_that_no_name_or_route_leads_to_get_a_warning(vpc):
     for service in called_services(vpc.described()) - {"s3"}:
         vpc.add_endpoint(service, PrivateDnsEnabled=service != "sqs")
     vpc.add_endpoint("s3", "Gateway")
-    assert "The endpoints of autoscaling, dynamodb, " in vpc.warnings()[1]
+    assert "The endpoints of arc-zonal-shift, autoscaling, dynamodb, " in vpc.warnings()[1]
     vpc.turn("EnableDnsHostnames", on=True)
     unreached, unnamed = vpc.warnings()
     assert unreached.startswith("No endpoint of s3 serves")
