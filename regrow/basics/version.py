@@ -49,8 +49,7 @@ def version_of(source: Path) -> str:
         return _UNKNOWN_COMMIT
     try:
         last = _git(source, "log", "-1", "--no-show-signature", "--format=%ct %H %s")
-        # A deployment itself writes into .chalice.
-        changed = _git(source, "status", "--porcelain", "-uno", "--", ".", ":!.chalice")
+        changed = _git(source, "status", "--porcelain", "-uno", "--", ".")
     except (OSError, subprocess.CalledProcessError):
         return _UNKNOWN_COMMIT
     seconds, commit, subject = last.rstrip("\n").split(" ", 2)
