@@ -19,30 +19,39 @@ locals {
   template = jsondecode(file("${path.module}/../regrow.json"))
   code     = "${path.module}/../functions.zip"
 
+  variables = {
+    for name, value in merge(local.settings, { (local.written.thresholds_variable) = local.changed_of_machines }) :
+    name => value if value != "" || contains(local.written.kept_setting_names, name)
+  }
+  replaced_variables = setsubtract(concat(keys(local.rules.settings), [local.written.thresholds_variable]), local.written.kept_setting_names)
   functions = {
     for name, resource in local.template.Resources : name => merge(resource, {
-      Properties = merge(resource.Properties, {
-        Code = { S3Bucket = var.bucket, S3Key = aws_s3_object.code.key }
-        Environment = {
-          Variables = merge({
-            for key, value in resource.Properties.Environment.Variables : key => value
-            if !contains(local.written.setting_names, key) || contains(local.written.kept_setting_names, key)
-          }, var.settings)
-        }
-      })
+      Properties = merge(
+        resource.Properties,
+        {
+          Code = { S3Bucket = var.bucket, S3Key = aws_s3_object.code.key }
+          Environment = {
+            Variables = merge({
+              for key, value in resource.Properties.Environment.Variables : key => value
+              if !contains(local.replaced_variables, key)
+            }, local.variables)
+          }
+        },
+        {
+          for key in ["VpcConfig"] : key => { SubnetIds = local.network.subnet_ids, SecurityGroupIds = local.network.security_group_ids }
+          if contains(local.written.functions_in_vpc, name) && (can(resource.Properties.VpcConfig) || length(local.network.subnet_ids) > 0)
+        },
+      )
     }) if resource.Type == "AWS::Lambda::Function"
   }
-  packaged = jsonencode(merge(local.template, { Resources = merge(local.template.Resources, local.functions) }))
-
-  parameters = {
-    Mode                = anytrue([for group in var.groups : group.heal]) ? "by-group" : "observe"
-    Monitoring          = lookup(var.settings, "REGROW_MONITORING", "full")
-    AlarmEmail          = var.alarm_email
-    SlackWorkspaceId    = try(var.slack.workspace_id, null)
-    SlackChannelId      = try(var.slack.channel_id, null)
-    PermissionsBoundary = var.permissions_boundary
-    RolePath            = var.role_path
-  }
+  packaged = jsonencode(merge(local.template, {
+    Resources = merge(
+      { for name, resource in local.template.Resources : name => resource if !can(local.written.monitoring[name]) },
+      local.functions,
+      local.alarms,
+      { Dashboard = local.dashboard },
+    )
+  }))
 }
 
 # CloudFormation notices a new file only by a new address. So each key has its file's hash.
@@ -66,6 +75,10 @@ resource "aws_s3_object" "code" {
     precondition {
       condition     = local.written.account == data.aws_caller_identity.this.account_id && local.written.region == data.aws_region.this.region
       error_message = "These files were written for the account ${local.written.account} in ${local.written.region}, but the provider uses ${data.aws_caller_identity.this.account_id} in ${data.aws_region.this.region}."
+    }
+    precondition {
+      condition     = length(local.problems) + length(local.overwritten) == 0
+      error_message = join("\n", concat(local.problems, local.overwritten))
     }
   }
 }
@@ -101,10 +114,19 @@ resource "aws_cloudformation_stack" "regrow" {
 
 # The URL may have a password, so it is no parameter of the stack.
 resource "aws_sns_topic_subscription" "webhook" {
-  count     = nonsensitive(var.webhook_url == null || var.webhook_url == "") ? 0 : 1
+  count     = local.has_url.webhook_url ? 1 : 0
   topic_arn = aws_cloudformation_stack.regrow.outputs["TopicArn"]
   protocol  = "https"
   endpoint  = var.webhook_url
+}
+
+# The apply fails unless the pager confirms, because nobody would notice the missing pages.
+resource "aws_sns_topic_subscription" "pager" {
+  count                  = local.has_url.pager_url ? 1 : 0
+  topic_arn              = "${aws_cloudformation_stack.regrow.outputs["TopicArn"]}${local.written.pager_topic_suffix}"
+  protocol               = "https"
+  endpoint               = var.pager_url
+  endpoint_auto_confirms = true
 }
 
 # `regrow install --renew` writes the tokens. They are named here so that a destroy deletes them.

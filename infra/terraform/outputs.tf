@@ -1,11 +1,14 @@
 locals {
-  healed  = [for name, group in var.groups : data.aws_autoscaling_group.this[name] if group.heal]
+  healed  = [for name, group in local.groups : data.aws_autoscaling_group.this[name] if group.heal]
   tagging = "--region ${local.written.region} --tags Key=${local.written.cluster_tag},Value=${local.written.cluster}"
 }
 
 output "manifests" {
   description = "The files with Regrow's permissions in the cluster. Apply them before this module."
-  value       = [for name in slice(["observe", "heal"], 0, length(local.healed) > 0 ? 2 : 1) : "${dirname(path.module)}/${name}.yaml"]
+  value = [
+    for name in compact(["observe", local.heals ? "heal" : "", local.heals && local.in_effect.REGROW_MARK_PODS == "yes" ? "mark-pods" : ""]) :
+    "${dirname(path.module)}/${name}.yaml"
+  ]
 }
 
 output "load_balancer_commands" {

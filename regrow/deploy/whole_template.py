@@ -18,11 +18,12 @@ from regrow.aws import names
 from regrow.aws.template_files import REMEDIATOR, with_long_names
 from regrow.deploy.chalice_run import LOGS_KEPT_DAYS, LOOPS, SWEEP_IS_NOT_REPEATED
 from regrow.deploy.daily_calls import HARMLESS
-from regrow.deploy.monitoring.limits import Limit
+from regrow.deploy.monitoring.limits import Limit, changed_of_machines
 from regrow.deploy.monitoring.template import template as monitoring
 from regrow.deploy.packaging.chalice_project import (
     APP_NAME,
     FUNCTIONS,
+    LIMITS_VARIABLE,
     Function,
     Network,
     configuration,
@@ -80,6 +81,9 @@ def whole_template(
     template["Conditions"][_MONITORS_FULLY] = {"Fn::Equals": [{"Ref": "Monitoring"}, "full"]}
     if_minimal = {"Fn::If": [_MONITORS_FULLY, {"Ref": "AWS::NoValue"}, "minimal"]}
     settings = {**settings, "REGROW_MODE": {"Ref": "Mode"}, MONITORING: if_minimal}
+    if changed := ",".join(changed_of_machines(limits)):
+        removed = ",".join(changed_of_machines(limits, minimal=True))
+        settings[LIMITS_VARIABLE] = {"Fn::If": [_MONITORS_FULLY, changed, removed]}
     chalice_configuration = configuration(cluster, outputs, network, settings)
     stage = chalice_configuration["stages"][cluster]
     resources = template["Resources"]
@@ -87,11 +91,11 @@ def whole_template(
         resources |= _function(function, cluster, stage)
     resources |= _triggers(_event_sources(app), cluster)
     resources |= _daily_calls(cluster)
-    resources |= _alarms(limits, cluster, topic_arn)
+    resources |= alarm_resources(limits, cluster, topic_arn)
     return template
 
 
-def _alarms(limits: Sequence[Limit], cluster: str, topic_arn: str) -> Resources:
+def alarm_resources(limits: Sequence[Limit], cluster: str, topic_arn: str) -> Resources:
     """Return the alarms and the dashboard, with conditions where minimal monitoring differs."""
     stack = partial(monitoring, limits, cluster=cluster, topic_arn=topic_arn)
     full: Resources = json.loads(stack())["Resources"]
@@ -114,7 +118,7 @@ def _function(function: Function, cluster: str, stage: Mapping[str, Any]) -> Res
     """
     configured = stage["lambda_functions"][function.name]
     name = f"{APP_NAME}-{cluster}-{function.name}"
-    logical_name = _logical(function.name)
+    logical_name = logical_name_of(function.name)
     properties = {
         "FunctionName": name,
         "Handler": f"app.{function.name}",
@@ -168,7 +172,7 @@ def _triggers(sources: Iterable[Any], cluster: str) -> Resources:
 
 def _queue(source: Any) -> Resources:
     """Return the mapping by which a queue invokes its function."""
-    function = _logical(source.name)
+    function = logical_name_of(source.name)
     queue = _QUEUES[source.name]
     mapping = {
         "EventSourceArn": {"Fn::GetAtt": [queue, "Arn"]},
@@ -186,7 +190,7 @@ def _schedule(source: Any, cluster: str) -> Resources:
     `source` is a scheduled event source of app.py. `SWEEP_IS_NOT_REPEATED` turns retries off,
     because the next sweep starts within a minute and checks everything again.
     """
-    function = _logical(source.name)
+    function = logical_name_of(source.name)
     rule = f"{APP_NAME}-{cluster}-{source.name}-event"
     schedule = source.schedule_expression.to_string()
     once = {"FunctionName": {"Ref": function}, "Qualifier": "$LATEST", **SWEEP_IS_NOT_REPEATED}
@@ -216,13 +220,13 @@ def _rule(
     targets = []
     permissions: Resources = {}
     for function, request in requests.items():
-        function_arn = {"Fn::GetAtt": [_logical(function), "Arn"]}
+        function_arn = {"Fn::GetAtt": [logical_name_of(function), "Arn"]}
         target = {"Id": function, "Arn": function_arn}
         if request:
             target["Input"] = json.dumps(request)
         targets.append(target)
         permission = {
-            "FunctionName": {"Ref": _logical(function)},
+            "FunctionName": {"Ref": logical_name_of(function)},
             "Action": "lambda:InvokeFunction",
             "Principal": "events.amazonaws.com",
             "SourceArn": {"Fn::GetAtt": [name, "Arn"]},
@@ -234,6 +238,6 @@ def _rule(
     return {name: rule_resource, **permissions}
 
 
-def _logical(function: str) -> str:
+def logical_name_of(function: str) -> str:
     """Return a function's logical name in the template: `sweep` becomes `SweepFunction`."""
     return f"{function.capitalize()}Function"

@@ -21,8 +21,8 @@ from regrow.aws.kms_keys import KEY_OUTPUT, own_alias
 from regrow.aws.template_files import SECRETS, with_long_names
 from regrow.basics.progress import Progress
 from regrow.basics.version import VERSION_VARIABLE, own_version
+from regrow.deploy.alert_targets import AlertTargets
 from regrow.deploy.instance_profiles import other_settings, with_profiles
-from regrow.deploy.monitoring.limits import read_limits
 from regrow.deploy.new_defaults import new_default_notes
 from regrow.deploy.packaging.build_folder import cache
 from regrow.deploy.packaging.chalice_project import KEY_VARIABLE, Network, Project, write_project
@@ -41,7 +41,14 @@ from regrow.existing.cluster_objects import (
 from regrow.existing.eks import access_entries
 from regrow.existing.group_tags import TERMINATE_HOOK
 from regrow.existing.stages import settings_of
-from regrow.existing.terraform import MODULE, write_module
+from regrow.existing.terraform import (
+    MODULE,
+    GroupVariables,
+    Variables,
+    write_module,
+    write_variables,
+)
+from regrow.existing.terraform_owned import hcl
 
 if TYPE_CHECKING:
     from regrow.existing.cluster import ExistingCluster
@@ -58,18 +65,28 @@ def write_files(
     folder: Path,
     alarm_email: str = "",
     kms_key: str | None = None,
+    variables: Variables | None = None,
 ) -> None:
     """Write a template, the functions' code, manifests and instructions. Replace older files.
 
     This only reads the account. If the functions already exist, the template keeps their settings,
-    except for those about the API server.
+    except for those about the API server. `variables` replace these settings, `alarm_email` and the
+    cluster's network, in the template and in the module.
     """
+    is_declared = variables is not None
+    variables = variables or Variables(
+        groups={group.name: GroupVariables() for group in cluster.groups},
+        receivers=AlertTargets(email=alarm_email),
+        network=cluster.network or Network(),
+    )
+    alarm_email = variables.receivers.email
     folder.mkdir(parents=True, exist_ok=True)
     caller = account.client("sts").get_caller_identity()["Arn"]
     _, partition, _, _, account_id, *_ = caller.split(":")
     topic = f"arn:{partition}:sns:{account.region_name}:{account_id}:regrow-{cluster.name}-alarms"
     previous = read_previous(cluster.name, account.session)
-    say, chosen = Progress().say, other_settings(previous) | settings_of(cluster, previous.settings)
+    own = dict(variables.settings) if is_declared else other_settings(previous)
+    say, chosen = Progress().say, own | settings_of(cluster, previous.settings)
     settings = with_profiles(previous, chosen, say, cluster.ready)
     deployed = {key: value for key, value in settings.items() if key not in _OF_PROTECT}
     has_secrets = stores_secrets(previous, settings, "")
@@ -90,13 +107,13 @@ def write_files(
     template = whole_template(
         cluster.name,
         app=PROJECT / "app.py",
-        network=cluster.network or Network(),
+        network=variables.network,
         settings={
             **deployed,
             **settings_of(cluster, previous.settings),
             VERSION_VARIABLE: own_version(),
         },
-        limits=read_limits(),
+        limits=variables.thresholds,
         topic_arn=topic,
         alarm_email=alarm_email,
     )
@@ -117,7 +134,8 @@ def write_files(
     _write_manifest(folder / "observe.yaml", objects_to_observe(on_eks=on_eks))
     _write_manifest(folder / "heal.yaml", objects_to_heal(on_eks=on_eks))
     _write_manifest(folder / "mark-pods.yaml", objects_to_mark(on_eks=on_eks))
-    write_module(cluster, folder, account=account_id, region=account.region_name)
+    write_module(cluster, folder, topic_arn=topic)
+    write_variables(folder, variables)
     instructions = _instructions(cluster, alarm_email)
     (folder / "README.md").write_text(instructions)
 
@@ -157,7 +175,7 @@ def _instructions(cluster: ExistingCluster, alarm_email: str) -> str:
     if cluster.api.eks:
         tokens = ""
     entries = "".join(
-        f"       {_hcl(group.name)} = {{ heal = false }}\n" for group in cluster.groups
+        f"       {hcl(group.name)} = {{ heal = false }}\n" for group in cluster.groups
     )
     tags_for_observing = _tags(tags_of(name))
     tags_for_healing = _tags(tags_to_heal(repair=False))
@@ -235,11 +253,6 @@ For minimal monitoring, deploy the stack with `--parameter-overrides Monitoring=
    permissions in the cluster.
 2. Remove the same from your code.
 """
-
-
-def _hcl(text: str) -> str:
-    """Return the text as a string of Terraform, in which `${` and `%{` would begin a template."""
-    return json.dumps(text, ensure_ascii=False).replace("${", "$${").replace("%{", "%%{")
 
 
 def _tags(tags: Mapping[str, str]) -> str:

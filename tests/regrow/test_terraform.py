@@ -6,6 +6,8 @@ import json
 import logging
 import os
 import re
+import subprocess
+import sys
 import zipfile
 from base64 import b64encode
 from dataclasses import replace
@@ -14,15 +16,23 @@ from hashlib import sha256
 import pytest
 
 from functions.domain.alerts.urgency import MINIMAL_ALARMS
+from functions.domain.policy.repair_policy import RepairPolicy, repair_policy_of
 from functions.domain.policy.stage_tags import tags_of, tags_to_heal
 from lab.building import opentofu
 from lab.paths import WorldError
+from regrow import PROJECT
 from regrow.aws.kms_keys import is_readable, stored_secrets
+from regrow.basics.errors import DeploymentError
 from regrow.basics.version import VERSION_VARIABLE, is_older
+from regrow.deploy.monitoring.limits import limits_with
 from regrow.deploy.packaging.chalice_project import Network
+from regrow.deploy.previous import read_previous
 from regrow.existing.cluster import ApiServer, ExistingCluster
+from regrow.existing.terraform import GroupVariables, Variables
+from regrow.existing.terraform_owned import OWNER_TAG
 from regrow.existing.written import write_files
 from regrow.installation import Account
+from regrow.settings.changing import plan_change
 from tests.lab.cloud.advice.shell import follow
 from tests.lab.cloud.machines.rig import aws, delays, eventually
 from tests.model.builders import group
@@ -34,6 +44,8 @@ GROUP = "web (spot)"
 TOKEN = "/regrow/prod/kubeconfig/remediate"
 ALLOWED = {"Effect": "Allow", "Action": "*", "Resource": "*"}
 WEBHOOK = "https://ops:PASSWORD@hooks.example.org/alerts"
+PAGER = "https://pager.example.org/PASSWORD"
+RELEASE = "94892b9c"
 SOURCE = "./regrow/terraform-module"
 
 
@@ -67,11 +79,13 @@ def tofu(aws, tmp_path, monkeypatch):
     return opentofu.OpenTofu(opentofu.ensure(), tmp_path, {**environment, "HOME": str(tmp_path)})
 
 
-def write(folder):
+def write(folder, variables=None):
     api = ApiServer("https://10.0.0.10:6443", "YQ==")
     groups = (replace(group(), name=GROUP),)
     cluster = ExistingCluster("prod", "v1.34.3", api, groups, (), Network())
-    write_files(cluster, Account("us-east-1"), folder / "regrow", "ops@example.com")
+    write_files(
+        cluster, Account("us-east-1"), folder / "regrow", "ops@example.com", None, variables
+    )
 
 
 def described(aws):
@@ -87,7 +101,8 @@ def scale(aws, size):
 
 def ours(described):
     tags = described.get("Tags", ())
-    return {tag["Key"]: tag["Value"] for tag in tags if tag["Key"].startswith("regrow:")}
+    found = {tag["Key"]: tag["Value"] for tag in tags if tag["Key"].startswith("regrow:")}
+    return {key: value for key, value in found.items() if key != OWNER_TAG}
 
 
 def modes(aws):
@@ -146,13 +161,15 @@ def test_the_module_observes_heals_installs_a_new_version_and_leaves_nothing(aws
     assert "a-secret-token" not in (tofu.folder / "terraform.tfstate").read_text()
 
     outputs = json.loads(tofu.run("output", "-json"))["regrow"]["value"]
-    assert [(tofu.folder / file).exists() for file in outputs["manifests"]] == [True, True]
+    manifests = {tofu.folder / file for file in outputs["manifests"]}
+    assert manifests == set((tofu.folder / "regrow").glob("*.yaml"))
     follow("\n".join(outputs["load_balancer_commands"]), aws)
     targets = aws.client("elbv2").describe_tags(ResourceArns=described(aws)["TargetGroupARNs"])
     assert ours(targets["TagDescriptions"][0]) == {"regrow:cluster": "prod"}
 
     tofu.run("destroy", "-auto-approve")
     assert (functions(aws), hooks(aws), ours(described(aws))) == ([], [], {})
+    assert OWNER_TAG not in str(described(aws))
     assert [ours(aws.instance(one)) for one in aws.machines.running()] == [{}, {}]
     assert aws.client("cloudformation").describe_stacks()["Stacks"] == []
     assert ssm.describe_parameters()["Parameters"] == []
@@ -165,10 +182,11 @@ def test_variables_reach_the_stack_and_a_plan_names_wrong_ones(aws, tofu):
         "joins must be": {"groups": {GROUP: {"heal": True, "joins": "by-hand"}}},
         "Machines that join through Regrow": {"groups": {GROUP: {"joins": "by-regrow"}}},
         "No such setting": {"groups": {}, "settings": {"REGROW_MODE": "heal"}},
+        "delete_in_time.*it must be": {"settings": {"REGROW_DRAIN_OVERDUE": "delete_in_time"}},
     }
     for cause, variables in wrong.items():
         tofu.configure(SOURCE, bucket="code", **variables)
-        with pytest.raises(WorldError, match=cause):
+        with pytest.raises(WorldError, match=f"(?s){cause}"):
             tofu.run("plan")
 
     iam = aws.client("iam")
@@ -182,14 +200,22 @@ def test_variables_reach_the_stack_and_a_plan_names_wrong_ones(aws, tofu):
         permissions_boundary=boundary,
         role_path="/platform/",
         tags={"team": "platform"},
-        settings={"REGROW_MONITORING": "minimal"},
+        settings={"REGROW_MONITORING": "minimal", "REGROW_MARK_PODS": "no"},
         webhook_url=WEBHOOK,
+        pager_url=PAGER,
     )
     assert "PASSWORD" not in tofu.run("plan")
     tofu.apply()
     assert tofu.planned() == []
     listed = aws.client("sns").list_subscriptions()["Subscriptions"]
-    assert [one["Endpoint"] for one in listed if one["Protocol"] == "https"] == [WEBHOOK]
+    urls = {
+        one["TopicArn"].split(":")[-1]: one["Endpoint"]
+        for one in listed
+        if one["Protocol"] == "https"
+    }
+    assert urls == {"regrow-prod-alarms": WEBHOOK, "regrow-prod-alarms-pager": PAGER}
+    manifests = json.loads(tofu.run("output", "-json"))["regrow"]["value"]["manifests"]
+    assert manifests == ["regrow/observe.yaml", "regrow/heal.yaml"]
     assert len(aws.client("cloudwatch").describe_alarms()["MetricAlarms"]) == len(MINIMAL_ALARMS)
     assert "regrow:joins" not in ours(described(aws))
     role = iam.get_role(RoleName="regrow-prod-remediate")["Role"]
@@ -202,6 +228,120 @@ def test_variables_reach_the_stack_and_a_plan_names_wrong_ones(aws, tofu):
     elsewhere = replace(tofu, environment={**tofu.environment, "AWS_REGION": "eu-west-1"})
     with pytest.raises(WorldError, match="These files were written for the account"):
         elsewhere.run("plan")
+
+
+def test_written_variables_count_until_the_caller_sets_its_own(aws, tofu):
+    ec2 = aws.client("ec2")
+    created = ec2.create_security_group(GroupName="f", Description="f", VpcId=aws.vpc)
+    network = Network(tuple(aws.subnets), (created["GroupId"],))
+    tags = {"regrow:repair-silent": "reboot", "regrow:condition:GpuReady": "after=0 replace"}
+    changes = {"machine": {"DiskUsedPercent": {"above": 90}}, "cluster": {"PodsPending": None}}
+    groups = {GROUP: GroupVariables("repair", tags)}
+    chosen = {"REGROW_REBALANCE": "drain"}
+    write(tofu.folder, Variables(groups, chosen, limits_with(changes), network=network))
+
+    def installed():
+        alarms = aws.client("cloudwatch").describe_alarms()["MetricAlarms"]
+        bounds = {one["AlarmName"]: one["Threshold"] for one in alarms}
+        return (
+            bounds["regrow-prod-disk-used-percent"],
+            bounds.get("regrow-prod-pods-pending"),
+            *settings(aws, "REGROW_LIMITS_CHANGED"),
+            *settings(aws, "REGROW_REBALANCE"),
+            read_previous("prod", account.session).network,
+        )
+
+    account = Account("us-east-1")
+    tofu.configure(SOURCE, bucket="code")
+    tofu.apply()
+    assert tofu.planned() == []
+    assert ours(described(aws)) == tags_of("prod") | tags_to_heal(repair=True) | tags
+    assert installed() == (90, None, "DiskUsedPercent", "drain", network)
+
+    previous = read_previous("prod", account.session)
+    for name, value, of, advice in (
+        ("REGROW_REBALANCE", "ignore", None, 'REGROW_REBALANCE = "ignore" into .* settings'),
+        ("DiskUsedPercent", None, None, "remove DiskUsedPercent from .* thresholds"),
+        ("regrow:repair-impaired", "none", GROUP, r'"none" into .* groups\["web \(spot\)"\].tags'),
+        ("regrow:condition:GpuReady", None, GROUP, 'remove "regrow:condition:GpuReady" from'),
+        ("regrow:mode", "observe", GROUP, r"\].heal"),
+    ):
+        with pytest.raises(DeploymentError, match=advice):
+            plan_change(previous, account, name, value, of)
+    assert not plan_change(previous, account, "regrow:max-age", "30d", GROUP).is_empty
+
+    outside = {"subnet_ids": [], "security_group_ids": []}
+    own = {"groups": {GROUP: {}}, "settings": {}, "thresholds": {}, "network": outside}
+    tofu.configure(SOURCE, bucket="code", **own)
+    tofu.apply()
+    assert installed() == (85, 0, None, None, Network())
+
+
+def write_with_release(folder):
+    release = folder / "release"
+    release.mkdir()
+    archive = subprocess.check_output(["git", "archive", RELEASE], cwd=PROJECT)
+    subprocess.run(["tar", "--extract"], cwd=release, input=archive, check=True)
+    program = (
+        "import pathlib, sys, tests.regrow.test_terraform as t; t.write(pathlib.Path(sys.argv[1]))"
+    )
+    subprocess.run([sys.executable, "-c", program, folder], cwd=release, check=True)
+
+
+def is_ever_repaired(aws, tofu):
+    """Apply, and replay the changes of the group's tags at their worst times.
+
+    A change that may allow a repair counts from its start, and any other from its end. So it shows
+    if one does not wait for the other.
+    """
+    tags, repaired = ours(described(aws)), False
+    messages = [
+        json.loads(line) for line in tofu.run("apply", "-auto-approve", "-json").splitlines()
+    ]
+    final = ours(described(aws))
+    for message in messages:
+        resource = message.get("hook", {}).get("resource", {})
+        if resource.get("resource_type") != "aws_autoscaling_group_tag":
+            continue
+        key = resource["resource_key"].removeprefix(f"{GROUP} ")
+        value = final.get(key)
+        is_early = value == "heal" if key == "regrow:mode" else value != "none"
+        if message["type"] == ("apply_start" if is_early else "apply_complete"):
+            tags = {name: text for name, text in (tags | {key: value}).items() if text}
+            policy = repair_policy_of(replace(group(), tags=tags), RepairPolicy())
+            repaired |= tags.get("regrow:mode") == "heal" and bool(policy.silent or policy.impaired)
+    assert tags == final
+    return repaired
+
+
+def test_a_group_with_repair_off_is_never_repaired_while_its_tags_change(aws, tofu):
+    """It begins with the code and the state of the release."""
+    write_with_release(tofu.folder)
+    older = {"REGROW_TELL": "all", "REGROW_LADDER_SILENT": "reboot"}
+    tofu.configure(SOURCE, bucket="code", groups={GROUP: {"heal": True}}, settings=older)
+    tofu.apply()
+    assert ours(described(aws))["regrow:ladder-silent"] == "none"
+    write(tofu.folder)
+
+    autoscaling = aws.client("autoscaling")
+    own = {"ResourceId": GROUP, "ResourceType": "auto-scaling-group", "Key": "regrow:repair-silent"}
+    autoscaling.create_or_update_tags(Tags=[own | {"Value": "reboot", "PropagateAtLaunch": False}])
+    with pytest.raises(WorldError, match=r"would\s+overwrite"):
+        tofu.run("plan")
+    autoscaling.delete_tags(Tags=[own])
+
+    assert not is_ever_repaired(aws, tofu)
+    assert not is_ever_repaired(aws, tofu)
+    assert ours(described(aws)) == tags_of("prod") | tags_to_heal(repair=False)
+    assert (tofu.planned(), hooks(aws)) == ([], ["regrow-terminate"])
+    chosen = read_previous("prod", Account("us-east-1").session).settings
+    assert (chosen["REGROW_ALERT_LEVEL"], chosen["REGROW_REPAIR_SILENT"]) == ("all", "reboot")
+
+    for groups in ({GROUP: {}}, {}, {GROUP: {"heal": True}}):
+        tofu.configure(SOURCE, bucket="code", groups=groups)
+        assert not is_ever_repaired(aws, tofu)
+    tofu.configure(SOURCE, bucket="code", groups={GROUP: {"heal": True, "repair": True}})
+    assert is_ever_repaired(aws, tofu)
 
 
 def test_a_plan_refuses_older_files_unless_a_downgrade_is_allowed(aws, tofu):
