@@ -15,12 +15,14 @@ locals {
   }
   heals = anytrue([for group in local.groups : group.heal])
 
-  # For the functions too, an empty value is none.
-  settings = {
-    for name, value in coalesce(var.settings, tomap(local.declared.settings)) :
-    name => value == null ? "" : trimspace(value)
+  # An empty value counts as not set, as for the functions. These expressions filter nothing, so that
+  # one value that is unknown during the plan leaves the others known.
+  given_settings = var.settings == null ? tomap(local.declared.settings) : var.settings
+  settings       = { for name, value in local.given_settings : name => value == null ? "" : trimspace(value) }
+  in_effect = {
+    for name, value in merge(local.rules.defaults, local.settings) :
+    name => value == "" ? lookup(local.rules.defaults, name, "") : value
   }
-  in_effect = merge(local.rules.defaults, { for name, value in local.settings : name => value if value != "" })
   minimal   = local.in_effect.REGROW_MONITORING == "minimal"
 
   thresholds = {

@@ -27,7 +27,7 @@ locals {
     for name, group in local.groups : [
       for key in keys(local.written.older_tags) :
       "${name} has the tag ${key}, which this module did not set and would overwrite. Give its value in groups[${jsonencode(name)}].tags."
-      if contains(local.having[key], name) && !contains(local.having[local.written.owner_tag], name) && can(local.group_tags[name][key]) && !can(group.tags[key])
+      if contains(local.having[key], name) && !contains(local.having[local.written.owner_tag], name) && !can(group.tags[key])
     ]
   ])
   having = { for key, found in data.aws_autoscaling_groups.having : key => found.names }
@@ -67,7 +67,7 @@ resource "aws_autoscaling_group_tag" "owner" {
 
   tag {
     key                 = local.written.owner_tag
-    value               = join(" ", distinct([for key in keys(each.value) : try(split(":", key)[1], key)]))
+    value               = join(" ", distinct([for key in concat(keys(local.written.older_tags), keys(each.value)) : try(split(":", key)[1], key)]))
     propagate_at_launch = false
   }
   depends_on = [aws_cloudformation_stack.regrow]

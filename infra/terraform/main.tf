@@ -21,7 +21,7 @@ locals {
 
   variables = {
     for name, value in merge(local.settings, { (local.written.thresholds_variable) = local.changed_of_machines }) :
-    name => value if value != "" || contains(local.written.kept_setting_names, name)
+    name => value if value != "" || (contains(local.written.kept_setting_names, name) && lookup(local.given_settings, name, null) != null)
   }
   replaced_variables = setsubtract(concat(keys(local.rules.settings), [local.written.thresholds_variable]), local.written.kept_setting_names)
   functions = {

@@ -14,6 +14,7 @@ import yaml
 from functions.domain.objects.lifecycle_hooks import HOOK_TIMEOUT_S
 from functions.domain.objects.printable import command_line
 from functions.domain.objects.resources import CLUSTER_TAG, MODE_TAG
+from functions.domain.policy.policy import Mode
 from functions.domain.policy.stage_tags import tags_of, tags_to_heal
 from regrow import PROJECT
 from regrow.aws import names
@@ -29,7 +30,7 @@ from regrow.deploy.packaging.chalice_project import KEY_VARIABLE, Network, Proje
 from regrow.deploy.packaging.package import build_package
 from regrow.deploy.previous import read_previous
 from regrow.deploy.secrets_key import SecretsKey, stores_secrets
-from regrow.deploy.settings import CONTROL_PLANES, OF_AUTHORITIES, REHEARSE
+from regrow.deploy.settings import CONTROL_PLANES, MARK_PODS, OF_AUTHORITIES, REHEARSE
 from regrow.deploy.token_readers import TokenReaders
 from regrow.deploy.whole_template import CODE, whole_template
 from regrow.existing.cluster_objects import (
@@ -101,6 +102,8 @@ def write_files(
             "subscription. The Terraform module subscribes webhook_url again. Without the module, "
             "subscribe the URL to the topic yourself. The webhook must then confirm it again"
         )
+    if previous.mode is not Mode.OBSERVE and MARK_PODS not in chosen:
+        say("Also apply mark-pods.yaml, or set REGROW_MARK_PODS to no. Otherwise each mark fails")
     if key.is_moving and previous.functions and not cluster.api.eks:
         renew = command_line("regrow", "install", "--renew", "--cluster", cluster.name)
         say(f"After you have deployed the files, replace and revoke the old tokens: {renew}")
@@ -136,7 +139,7 @@ def write_files(
     _write_manifest(folder / "mark-pods.yaml", objects_to_mark(on_eks=on_eks))
     write_module(cluster, folder, topic_arn=topic)
     write_variables(folder, variables)
-    instructions = _instructions(cluster, alarm_email)
+    instructions = _instructions(cluster, alarm_email, is_declared=is_declared)
     (folder / "README.md").write_text(instructions)
 
 
@@ -154,7 +157,7 @@ def _write_manifest(file: Path, objects: Objects) -> None:
     file.write_text(yaml.safe_dump_all(objects, sort_keys=False))
 
 
-def _instructions(cluster: ExistingCluster, alarm_email: str) -> str:
+def _instructions(cluster: ExistingCluster, alarm_email: str, *, is_declared: bool) -> str:
     """Return the README that says how to observe, heal and remove with the written files.
 
     On EKS, it has no step about tokens, because the functions need none there.
@@ -177,6 +180,11 @@ def _instructions(cluster: ExistingCluster, alarm_email: str) -> str:
     entries = "".join(
         f"       {hcl(group.name)} = {{ heal = false }}\n" for group in cluster.groups
     )
+    entries = f"     groups = {{\n{entries}     }}\n"
+    if is_declared:
+        entries = (
+            "     # The cluster file has decided the rest. A variable here replaces its value.\n"
+        )
     tags_for_observing = _tags(tags_of(name))
     tags_for_healing = _tags(tags_to_heal(repair=False))
     return f"""# Regrow for {name}
@@ -196,7 +204,8 @@ The stack has a KMS key for the functions' tokens, unless you have chosen anothe
 ## With Terraform or OpenTofu
 
 The module does the steps of the other sections, except those in the cluster.
-`{MODULE}/variables.tf` explains its variables.
+`{MODULE}/variables.tf` explains its variables: each group's stage and tags, settings,
+thresholds, the network and the receivers of alerts. A wrong value fails the plan.
 
 1. Apply `observe.yaml`: `kubectl apply --server-side -f observe.yaml`
 2. Add this to your code, and apply it. FOLDER is the path to this folder, beginning with `./`.
@@ -205,16 +214,14 @@ The module does the steps of the other sections, except those in the cluster.
    module "regrow" {{
      source = "FOLDER/{MODULE}"
      bucket = "BUCKET"
-     groups = {{
-{entries}     }}
-   }}
+{entries}   }}
    ```
 
 3. If Terraform makes the groups, give their provider `ignore_tags {{ key_prefixes = ["regrow:"] }}`
    and each group `lifecycle {{ ignore_changes = [suspended_processes] }}`.
 {tokens}
-To heal a group, apply `heal.yaml`, set `heal = true`, and run the commands in the module's output
-`load_balancer_commands`.
+To heal a group, apply `heal.yaml` and `mark-pods.yaml`, set `heal = true`, and run the commands in
+the module's output `load_balancer_commands`.
 
 ## Observe
 
@@ -232,18 +239,19 @@ To heal a group, apply `heal.yaml`, set `heal = true`, and run the commands in t
 {tags_for_observing}{tokens}
 ## Heal a group
 
-1. Apply `heal.yaml`.
+1. Apply `heal.yaml` and `mark-pods.yaml`.
 2. Deploy the stack again, with `--parameter-overrides Mode=by-group`.
 3. Put the tag `{CLUSTER_TAG}` = `{name}` on the group's target groups
    and classic load balancers.
-4. Put these tags on the group. `{MODE_TAG}` must also be on its machines, and propagate at launch.
+4. Put these tags on the group. Add `{MODE_TAG}` last, because a healed group without the others is
+   repaired. It must also be on the group's machines, and propagate at launch.
 
 {tags_for_healing}5. Give the group a lifecycle hook `{TERMINATE_HOOK}`
    for `autoscaling:EC2_INSTANCE_TERMINATING`. Its timeout is {HOOK_TIMEOUT_S} seconds and its
    default result is `CONTINUE`.
 
-To take the pods of a silent host out of their Services within seconds, also apply `mark-pods.yaml`,
-and give the functions the variable `REGROW_MARK_PODS=yes`.
+Settings are variables of the functions in `{_TEMPLATE}`. With `REGROW_MARK_PODS=no`, you do not need
+`mark-pods.yaml`, but the pods of a silent host stay in their Services for longer.
 
 For minimal monitoring, deploy the stack with `--parameter-overrides Monitoring=minimal`.
 

@@ -36,17 +36,18 @@ def install_with_opentofu(drill: ExistingDrill) -> None:
         written = tofu.folder / "regrow"
         drill.regrow("install", "--write", str(written))
 
-        def apply(manifest: str, *, heal: bool) -> None:
-            cluster.kubectl("apply", "--server-side", "-f", str(written / manifest))
+        def apply(*manifests: str, heal: bool) -> None:
+            for manifest in manifests:
+                cluster.kubectl("apply", "--server-side", "-f", str(written / manifest))
             tofu.configure(_SOURCE, bucket=_BUCKET, groups={plain.GROUP: {"heal": heal}})
             tofu.apply()
-            drill.timeline.note(f"{manifest} and the module are applied")
+            drill.timeline.note(f"{', '.join(manifests)} and the module are applied")
 
         apply("observe.yaml", heal=False)
         drill.regrow("install", "--renew", "--cluster", cluster.name)
         with zipfile.ZipFile(written / "functions.zip", "a") as package:
             package.writestr("newer.py", "")
-        apply("heal.yaml", heal=True)
+        apply("heal.yaml", "mark-pods.yaml", heal=True)
         drill.findings.append(_judge_code(drill, written / "functions.zip"))
 
         drill.check("the workload runs", drill.pods_ready)
@@ -54,7 +55,7 @@ def install_with_opentofu(drill: ExistingDrill) -> None:
         drill.findings.append(judge_none("the next plan is empty", tofu.planned()))
 
         tofu.run("destroy", "-auto-approve")
-        for manifest in ("heal.yaml", "observe.yaml"):
+        for manifest in ("mark-pods.yaml", "heal.yaml", "observe.yaml"):
             cluster.kubectl("delete", "--ignore-not-found", "-f", str(written / manifest))
     left = list(leftovers_of(cluster))
     drill.findings.append(judge_none("only logs of Regrow are left", left, "nothing else"))
