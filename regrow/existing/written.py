@@ -250,8 +250,8 @@ the module's output `load_balancer_commands`.
    for `autoscaling:EC2_INSTANCE_TERMINATING`. Its timeout is {HOOK_TIMEOUT_S} seconds and its
    default result is `CONTINUE`.
 
-Settings are variables of the functions in `{_TEMPLATE}`. With `REGROW_MARK_PODS=no`, you do not need
-`mark-pods.yaml`, but the pods of a silent host stay in their Services for longer.
+Settings are variables of the functions in `{_TEMPLATE}`. With `REGROW_MARK_PODS=no`, you do not
+need `mark-pods.yaml`, but the pods of a silent host stay in their Services for longer.
 
 For minimal monitoring, deploy the stack with `--parameter-overrides Monitoring=minimal`.
 
