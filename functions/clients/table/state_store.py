@@ -101,13 +101,14 @@ from functions.domain.machine.facts import (
 )
 from functions.domain.machine.observation import Observation
 from functions.domain.machine.pause_settings import UPGRADE_PAUSE_REASON
+from functions.domain.objects.history import Entry
 from functions.domain.objects.join_records import Admission, Approval, Invitation, JoinRecord
 from functions.domain.objects.resources import InstanceId, Role
 from functions.domain.policy.circuit_breaker import CircuitBreaker
 from functions.domain.policy.known_groups import KnownGroup, KnownGroups
 from functions.domain.policy.repair_policy import RepairRecord
 from functions.errors import ConflictError, RefusedError
-from functions.stored_names import history_entry
+from functions.stored_names import current_tags, history_entry
 
 HISTORY_KEPT = timedelta(days=30)
 OBSERVATIONS_KEPT = timedelta(days=90)
@@ -709,7 +710,9 @@ class StateStore(
     def known_groups(self) -> KnownGroups:
         item = self._table.get("said", "known-groups")
         return {
-            name: KnownGroup(one["tags"], one["lost_at"] and datetime.fromisoformat(one["lost_at"]))
+            name: KnownGroup(
+                current_tags(one["tags"]), one["lost_at"] and datetime.fromisoformat(one["lost_at"])
+            )
             for name, one in (json.loads(item["record"]) if item else {}).items()
         }
 
@@ -785,7 +788,7 @@ class StateStore(
         }
         self._table.put(without_none(item))
 
-    def write_history(self, instance: InstanceId, at: datetime, entry: dict[str, object]) -> None:
+    def write_history(self, instance: InstanceId, at: datetime, entry: Entry) -> None:
         """Add an entry to the machine's history, and keep it for HISTORY_KEPT.
 
         The time is the key of the entry. So a second entry with the same time replaces the first.
@@ -799,7 +802,7 @@ class StateStore(
             }
         )
 
-    def history(self, instance: InstanceId) -> tuple[dict[str, Any], ...]:
+    def history(self, instance: InstanceId) -> tuple[Entry, ...]:
         """Return the history of one machine, oldest first. `at` is when the pass ended."""
         items = self._table.query(f"history#{instance}")
         return tuple(

@@ -5,6 +5,7 @@ from datetime import timedelta
 
 import pytest
 
+from functions.admin.cluster_health import health_of
 from functions.admin.commands import handle
 from functions.domain.objects.resources import (
     CLUSTER_TAG,
@@ -16,7 +17,6 @@ from functions.domain.policy.group_owners import own_tags
 from functions.domain.policy.known_groups import KnownGroup
 from functions.domain.policy.stage_tags import tags_of, tags_to_heal
 from functions.errors import RetryableError
-from regrow.texts.status_text import exit_code
 from tests.faults.helpers.group_setup import (
     BY_GROUP,
     TERMINATES,
@@ -64,7 +64,7 @@ def roll(world):
 
 
 def status(world):
-    return exit_code(handle({"do": "explain"}, desk_of(world), INSTALLED, now=world.now))
+    return health_of(handle({"do": "explain"}, desk_of(world), INSTALLED, now=world.now)).state
 
 
 @pytest.mark.parametrize("with_second_group", [False, True])
@@ -196,12 +196,21 @@ def test_lines_that_come_from_the_instances_enable_no_repair():
 def test_the_lines_bring_back_no_tag_that_the_user_has_deleted():
     world = owned(OF_KOPS | {"regrow:max-age": "7d"})
     sweep(world, 2, INSTALLED)
-    renamed = REPAIRED | {"regrow:repair-silent": "none"}
-    del renamed["regrow:ladder-silent"]
-    set_tags(world, OF_KOPS | renamed)
+    changed = REPAIRED | {"regrow:repair-silent": "none"}
+    set_tags(world, OF_KOPS | changed)
     sweep(world, 2, INSTALLED)
     set_tags(world, OF_KOPS)
-    assert printed_spec(*shown(world, INSTALLED)) == {"cloudLabels": renamed}
+    assert printed_spec(*shown(world, INSTALLED)) == {"cloudLabels": changed}
+
+
+def test_older_names_are_no_lost_tags_and_come_back_under_the_current_names():
+    older = {key.replace(":repair-", ":ladder-"): value for key, value in REPAIRED.items()}
+    world = owned(OF_KOPS)
+    set_tags(world, OF_KOPS | older)
+    sweep(world, 2, INSTALLED)
+    assert shown(world, INSTALLED) == []
+    set_tags(world, OF_KOPS)
+    assert printed_spec(*shown(world, INSTALLED)) == {"cloudLabels": REPAIRED}
 
 
 def test_control_planes_are_forgotten_when_their_protection_ends():

@@ -85,6 +85,7 @@ READS = {
     *("launches", "renewals", "renewal_requests", "seconds_until_unhealthy"),
     *("rehearsals", "regular_snapshots", "has_snapshot", "first_control_plane"),
     *("image_dates", "version", "drain", "volumes", "pods_selected_by"),
+    *("condition_record", "silent_hosts"),
 }
 
 
@@ -170,6 +171,7 @@ def test_a_healthy_cluster_is_explained_with_one_entry_for_each_machine(three: W
         "drain_end": None,
         "other_hooks": None,
         "waits_in": None,
+        "steps": None,
         "possible_node": None,
         "machine": ONE,
         "group": WORKERS,
