@@ -24,9 +24,14 @@ from functions.domain.objects.lifecycle_hooks import (
 from functions.domain.objects.resources import CLUSTER_TAG, JOINS_TAG, MODE_TAG
 from functions.domain.policy.policy import Mode
 from functions.domain.policy.renewal_tags import EXAMPLES, usual_spelling
-from functions.domain.policy.repair_policy import FAST_REPLACE_TAG, NEWER_TAGS
+from functions.domain.policy.repair_policy import (
+    FAST_REPLACE_TAG,
+    REPAIR_IMPAIRED_TAG,
+    REPAIR_SILENT_TAG,
+)
 from functions.domain.policy.stage_tags import tags_of, tags_to_heal
 from functions.events.pages import pager_topic
+from functions.stored_names import names_of
 from regrow import PROJECT
 from regrow.aws import names
 from regrow.basics.errors import DeploymentError
@@ -137,7 +142,7 @@ def write_module(cluster: ExistingCluster, folder: Path, *, topic_arn: str) -> N
     always = tags_of(cluster.name)
     del always[JOINS_TAG]
     accounts = () if cluster.api.eks else ACCOUNTS
-    older_tags = {newer: older for older, newer in NEWER_TAGS.items()}
+    older_tags = {tag: names_of(tag)[-1] for tag in (REPAIR_IMPAIRED_TAG, REPAIR_SILENT_TAG)}
     installation = {
         "cluster": cluster.name,
         "account": account,
@@ -163,8 +168,8 @@ def write_module(cluster: ExistingCluster, folder: Path, *, topic_arn: str) -> N
         "tags": {
             "always": always,
             "observe": {MODE_TAG: Mode.OBSERVE.value},
-            "heal": {NEWER_TAGS.get(k, k): v for k, v in tags_to_heal(repair=False).items()},
-            "repair": {NEWER_TAGS.get(k, k): v for k, v in tags_to_heal(repair=True).items()},
+            "heal": tags_to_heal(repair=False),
+            "repair": tags_to_heal(repair=True),
             "hold_launches": {HOLD_LAUNCHES_TAG: "yes"},
             "mark": {"regrow:tagged-by": "terraform"},
         },

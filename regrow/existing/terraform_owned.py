@@ -6,6 +6,7 @@ import json
 
 from functions.domain.objects.printable import printable
 from functions.domain.objects.resources import Group
+from functions.stored_names import name_in_use
 from regrow.basics.errors import DeploymentError
 from regrow.deploy.previous import Origin, PreviousDeployment
 from regrow.deploy.settings import MODE, OF_EXISTING_CLUSTERS
@@ -34,8 +35,19 @@ def refuse_owned_value(
     )
 
 
-def refuse_owned_tag(group: Group, key: str, value: str | None) -> None:
+def refuse_owned_tag(
+    previous: PreviousDeployment, group: Group, key: str, value: str | None
+) -> None:
     """Refuse to change a tag that the module sets. A value of None deletes it."""
+    if previous.origin is not Origin.FILES:
+        return
+    if (older := name_in_use(key, group.tags)) != key:
+        # The new name would hide each later change that the user's code makes to the older one.
+        raise DeploymentError(
+            f"your own tool sets {key} of {printable(group.name)}, under its older name {older}. "
+            "Run `regrow install --write` again, and change the tag in your code. With Terraform, "
+            "it belongs into the group's tags in the module's variable groups"
+        )
     if OWNER_TAG not in group.tags:
         return
     variable = f"the module's variable groups[{hcl(group.name)}]"

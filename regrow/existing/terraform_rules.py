@@ -32,6 +32,7 @@ from functions.domain.policy.repair_policy import (
     RepairAction,
 )
 from functions.settings import Settings
+from functions.stored_names import names_of
 from regrow.aws.template_files import REMEDIATOR, parameters
 from regrow.deploy.hook_timeouts import MOST_HEARTBEATS, SLACK
 from regrow.deploy.monitoring.limits import (
@@ -82,11 +83,9 @@ def rules() -> dict[str, Any]:
     """Return the content of rules.json."""
     chosen = [row for row in rows.ALL if row.name not in OF_EXISTING_CLUSTERS]
     return {
-        "settings": {
-            name: _of_setting(row) for row in chosen for name in (row.name, row.older_name) if name
-        },
+        "settings": {name: _of_setting(row) for row in chosen for name in names_of(row.name)},
         "defaults": {row.name: row.default_text for row in chosen},
-        "older_names": {row.name: row.older_name for row in chosen if row.older_name},
+        "older_names": {row.name: older for row in chosen for older in names_of(row.name)[1:]},
         # Values that differ only in spaces, leading zeros or a step's default wait are the same.
         "same_without": rf"\s|=0*{_default_wait_s()}\b|\b0+",
         "shorter_than_drain": [rows.DRAIN_GRACE.name, rows.DRAIN_STUCK.name],
@@ -143,7 +142,8 @@ def _of_kind(kind: kinds.Kind[Any]) -> Rule:
         lowest = int(kind.samples[0])
         count = bisect(range(lowest, 10**9), False, key=lambda one: kind.parse(str(one)) is None)
         numbers = Numbers("([0-9]+)", lowest, lowest + count - 1)
-        return Rule(kind.rule, pattern="[0-9]{1,9}", numbers=[numbers])
+        words = [one for one in kind.samples if not one.isdigit()]
+        return Rule(kind.rule, words, "[0-9]{1,9}", [numbers])
     if kind.rule == kinds.one_of(*kind.samples).rule:
         return Rule(kind.rule, kind.samples)
     raise ValueError(f"Terraform has no rule for values that must {kind.rule}")

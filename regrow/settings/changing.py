@@ -40,6 +40,7 @@ from regrow.deploy.settings import (
 )
 from regrow.existing.group_tags import tag_replacements
 from regrow.existing.owners import tag_notes
+from regrow.existing.terraform_owned import refuse_owned_tag, refuse_owned_value
 from regrow.installation import Account
 from regrow.settings.listing import NO_ALARM, Kind, chosen, find, read_groups
 
@@ -70,16 +71,20 @@ def plan_change(
 ) -> Plan:
     """Make all checks, and return the difference. This changes nothing."""
     kind, entry = find(name)
+    found = read_groups(previous, group)[0] if kind is Kind.TAG and group else None
+    if found:
+        refuse_owned_tag(previous, found, entry.name, value)
+    elif kind is not Kind.TAG:
+        refuse_owned_value(previous, entry.name, value, is_threshold=kind is Kind.LIMIT)
     elsewhere = _SET_ELSEWHERE.get(entry.name)
     if entry.name == MODE and previous.origin is not Origin.DEPLOY:
         elsewhere = _HEAL_OR_OBSERVE
     if elsewhere and (entry.name, value) not in _NEED_NOTHING:
         raise click.ClickException(f"{entry.name} cannot change alone. Use {elsewhere}.")
     if kind is Kind.TAG:
-        if group is None:
+        if found is None:
             raise click.UsageError(f"{entry.name} is a tag of a group. Name one with --group.")
-        (found,) = read_groups(previous, group)
-        return _tag_plan(entry, value, found, account)
+        return _tag_plan(entry, value, found, previous, account)
     tag = next((one for one in GROUP_TAGS if one.setting == entry.name), None)
     if group:
         advice = f"For one group, use the tag {tag.name}." if tag else "Leave out --group."
@@ -157,10 +162,14 @@ def _limit_fields(default: Limit, value: str) -> dict[str, float]:
     return fields
 
 
-def _tag_plan(entry: Entry, value: str | None, group: Group, account: Account) -> Plan:
+def _tag_plan(
+    entry: Entry, value: str | None, group: Group, previous: PreviousDeployment, account: Account
+) -> Plan:
     if value is not None and (errors := _tag_errors(entry.name, value, group)):
         raise click.ClickException("; ".join(errors))
-    tags = current_tags(group.tags) | {entry.name: value}
+    # With written files, the user's own tool renames the tags that it has set.
+    present = group.tags if previous.origin is Origin.FILES else current_tags(group.tags)
+    tags = {**present, entry.name: value}
     wanted = {key: text for key, text in tags.items() if text is not None}
     changes = list(tag_replacements(group, wanted, account))
     written = dict.fromkeys(group.tags) | wanted

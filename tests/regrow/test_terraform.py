@@ -327,6 +327,12 @@ def test_a_group_with_repair_off_is_never_repaired_while_its_tags_change(aws, to
     tofu.configure(SOURCE, bucket="code", groups={GROUP: {"heal": True}}, settings=older)
     tofu.apply()
     assert ours(described(aws))["regrow:ladder-silent"] == "none"
+    account = Account("us-east-1")
+    previous = read_previous("prod", account.session)
+    with pytest.raises(DeploymentError, match="under its older name"):
+        plan_change(previous, account, "regrow:repair-silent", "reboot", GROUP)
+    (change,) = plan_change(previous, account, "regrow:max-age", "30d", GROUP).changes
+    assert len(change.details) == 1, "it renames no tag of the release's module"
     write(tofu.folder)
 
     autoscaling = aws.client("autoscaling")
@@ -340,7 +346,7 @@ def test_a_group_with_repair_off_is_never_repaired_while_its_tags_change(aws, to
     assert not is_ever_repaired(aws, tofu)
     assert ours(described(aws)) == tags_of("prod") | tags_to_heal(repair=False)
     assert (tofu.planned(), hooks(aws)) == ([], ["regrow-terminate"])
-    chosen = read_previous("prod", Account("us-east-1").session).settings
+    chosen = read_previous("prod", account.session).settings
     assert (chosen["REGROW_ALERT_LEVEL"], chosen["REGROW_REPAIR_SILENT"]) == ("all", "reboot")
 
     for groups in ({GROUP: {}}, {}, {GROUP: {"heal": True}}):
