@@ -27,7 +27,7 @@ from functions.domain.objects.resources import (
     Role,
 )
 from functions.domain.policy.circuit_breaker import CircuitBreaker
-from functions.domain.policy.condition_rules import rule_for
+from functions.domain.policy.condition_rules import has_rule_tag, rule_for
 from functions.domain.policy.instance_profiles import may_still_appear
 from functions.domain.policy.known_groups import KnownGroups
 from functions.domain.policy.repair_policy import (
@@ -207,7 +207,9 @@ def _flapping_remedy(machine: InstanceId, cluster: ClusterSnapshot, settings: Se
     if group and group.role is Role.CONTROL_PLANE:
         return "Regrow only reports this, because it is a control plane."
     repair = repair_policy_of(group, settings.policy.repair)
-    if not repair.silent:
+    # The rule for a condition and a machine's own tag may have steps although the group has none.
+    condition = cluster.repair_records[machine].condition
+    if group and not repair.silent and not has_rule_tag(condition, group.tags):
         return "Regrow only reports this, because repair is off there."
     if repair.repairs_flapping:
         return "If that goes on and its status checks pass, Regrow takes any repair step left."

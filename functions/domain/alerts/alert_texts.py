@@ -606,9 +606,9 @@ def node_condition(condition: str, machines: Sequence[str], tag: str) -> AlertMe
     name = excerpt(condition)
     text = (
         f"These Nodes report the condition {name}:\n{named(machines)}\n"
-        "Regrow does not act on this condition. Check these Nodes. If Regrow "
-        f"should repair such Nodes, add {name} to the tag {tag} of their group. The tag "
-        f"regrow:condition:{name} gives the condition its own wait and steps."
+        "Regrow does not act on this condition. Check these Nodes. If Regrow should repair such "
+        f"Nodes, give their group the tag regrow:condition:{name} with steps such as "
+        f"'reboot=600 replace'. Where repair is on, you can add {name} to the tag {tag} instead."
     )
     nodes = "Nodes" if len(machines) > 1 else "Node"
     subject = f"{name} is reported by {len(machines)} {nodes}"
