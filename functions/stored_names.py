@@ -80,6 +80,16 @@ def current_tags(stored: Mapping[str, str]) -> dict[str, str]:
     return tags
 
 
+def overridden_tags(stored: Mapping[str, str]) -> dict[str, str]:
+    """Return each older tag that has no effect, with the current tag whose other value counts."""
+    return {
+        older: current
+        for older, current in _TAGS.items()
+        if older in stored and current in stored
+        if stored[older].split() != stored[current].split()
+    }
+
+
 def _renamed(stored: Mapping[str, str], names: Mapping[str, str]) -> dict[str, str]:
     older = {names[name]: value for name, value in stored.items() if name in names}
     return older | {name: value for name, value in stored.items() if name not in names}

@@ -41,7 +41,7 @@ from functions.domain.policy.repair_policy import (
 )
 from functions.reconcile.cluster_snapshot import ClusterSnapshot
 from functions.settings import Settings
-from functions.stored_names import current_tags
+from functions.stored_names import current_tags, overridden_tags
 
 # Each check costs calls for one group, and all users of an account share AWS's rate limits.
 HOOKS_CHECKED_EVERY_MIN = 15
@@ -199,6 +199,13 @@ def _tag_problems(
             f"Without {' and '.join(missing)}, Regrow's settings decide whether it reboots and "
             "replaces unhealthy machines. By default it does. Choose with --repair or --no-repair.",
             _heal(group, "--repair" if repairs else "--no-repair"),
+        )
+    for older, current in overridden_tags(group.tags).items():
+        yield (
+            f"The tag {older} is {quoted(group.tags[older])}, but has no effect, because {current} "
+            f"is {quoted(group.tags[current])}. If your code sets {older}, rename it to {current}. "
+            "Then delete the older tag.",
+            "",
         )
     if settings.eks_cluster and JOINS_TAG not in group.tags:
         yield (
