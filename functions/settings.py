@@ -194,7 +194,7 @@ class Settings:
             restore = RestoreMode.ASK
         renews = reader.chosen(rows.RENEW_CERTIFICATES)
         authorities_key = reader.text(rows.AUTHORITIES_KEY)
-        rehearses = reader.chosen(rows.REHEARSE)
+        rehearses = asks_to_rehearse = reader.chosen(rows.REHEARSE)
         if rehearses is None:
             rehearses = bool(authorities_key) and (is_created or protection is Protection.HEAL)
         saves_journals = _if_created(rows.SAVE_JOURNALS, reader, is_created=is_created)
@@ -260,6 +260,7 @@ class Settings:
                 renews_cautiously=is_protected and renews is None,
                 defragments=_defragments(reader.chosen(rows.DEFRAGMENT), protection),
                 rehearses=rehearses,
+                rehearses_unhealed=is_protected and bool(asks_to_rehearse),
                 protection=protection,
                 api_urls=tuple(filter(None, (reader.text(rows.JOIN_SERVER), api_server))),
                 replaces_broken_after=None if restore is RestoreMode.ASK else broken_wait,

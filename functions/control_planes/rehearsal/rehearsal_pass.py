@@ -71,7 +71,7 @@ class Rehearser:
         self.stored = stored = store.rehearsals()
         is_requested = self._is_requested(now)
         is_checked = stored.checked_at and now - stored.checked_at < _CHECKED_EVERY
-        may_be_due = settings.policy.rehearses and not (
+        may_be_due = settings.policy.rehearses_daily(cluster.groups) and not (
             is_checked or rules.is_too_soon(stored, now)
         )
         if not (stored.open or is_requested or may_be_due):

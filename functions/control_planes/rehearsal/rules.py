@@ -49,7 +49,7 @@ def subject_of(ready: Readiness, settings: Settings) -> str:
 
 def why_due(ready: Readiness, settings: Settings, now: datetime) -> str | None:
     verdict = ready.rehearsals.verdict
-    if not (settings.policy.rehearses and ready.is_initialised):
+    if not (settings.policy.rehearses_daily(ready.groups) and ready.is_initialised):
         return None
     if verdict is None:
         return "no restore was rehearsed yet"

@@ -103,6 +103,8 @@ class Policy:
     defragments: bool = True
     # Without the setting, this needs saved CAs.
     rehearses: bool = False
+    # The operator has asked for rehearsals, so they do not depend on healing.
+    rehearses_unhealed: bool = False
     profiles: AllowedProfiles = field(default_factory=AllowedProfiles)
     # The URLs by which the functions and the kubelets reach an existing cluster's API.
     api_urls: tuple[str, ...] = ()
@@ -131,6 +133,9 @@ class Policy:
         if not of_control_planes:
             return self.acts_on(None, Role.CONTROL_PLANE)
         return all(self.acts_on(group) for group in of_control_planes)
+
+    def rehearses_daily(self, groups: Iterable[Group]) -> bool:
+        return self.rehearses and (self.rehearses_unhealed or self.heals_control_planes(groups))
 
     def asks_control_planes(self, groups: Iterable[Group]) -> bool:
         """Return whether Regrow has control planes here on which it may run a command."""
