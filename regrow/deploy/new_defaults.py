@@ -14,11 +14,18 @@ from functions import setting_defaults as rows
 from regrow.aws import names
 from regrow.aws.permission_checks import Need
 from regrow.aws.stack import standing
+from regrow.basics.progress import Say
 from regrow.deploy.previous import PreviousDeployment
 from regrow.deploy.settings import API_SERVER, AUTHORITIES_KEY, CONTROL_PLANES
 
 REVISION_OUTPUT = "DefaultsRevision"
 Settings = Mapping[str, str]
+_OF_OWN_CONTROL_PLANES = {
+    rows.RESTORE.name: "ask",
+    rows.REHEARSE.name: "no",
+    rows.FREQUENT_SNAPSHOT.name: "none",
+    rows.SAVE_JOURNALS.name: "no",
+}
 
 
 @dataclass(frozen=True)
@@ -62,7 +69,9 @@ NEW_DEFAULTS = (
         rows.MARK_PODS,
         "no",
         "Regrow probes the workers of healed groups every 5 s, and marks the pods of a silent host "
-        "as not Ready. That costs about 3 USD a month, and needs the role of mark-pods.yaml.",
+        "as not Ready. That costs about 3 USD a month, and needs the role of mark-pods.yaml. "
+        "While a security group blocks the probes, `regrow status` exits with status 1.",
+        lambda settings: settings.get(rows.MOVE_PODS.name) != "no",
     ),
     _of_setting(
         rows.RENEW_DRAIN_FIRST,
@@ -74,7 +83,8 @@ NEW_DEFAULTS = (
         rows.FAST_REPLACE,
         "no",
         "Where repair is on, Regrow replaces a worker at once, and without a shutdown, if it "
-        "answers nothing and fails EC2's status checks. It no longer gets two minutes to recover.",
+        "answers nothing and fails EC2's status checks. It no longer gets two minutes to recover, "
+        "so cordon a Node before you reboot it.",
     ),
     _of_setting(
         rows.REPAIR_FLAPPING,
@@ -186,9 +196,25 @@ def new_default_notes(previous: PreviousDeployment, chosen: Settings) -> list[st
         for one in NEW_DEFAULTS
         if one.revision > installed and one.applies(chosen)
     ]
-    if lines and _is_created(chosen):
-        lines.append("If the cluster has a file, write these values there instead.")
-    return ["This upgrade changes these defaults:", *lines] if lines else []
+    if not lines:
+        return []
+    elsewhere = "After `regrow install --write`, set these values in your own code instead."
+    if _is_created(chosen):
+        elsewhere = "If the cluster has a file, write these values there instead."
+    when = "Run these commands after the upgrade, because an older version may refuse a value."
+    return ["This upgrade changes these defaults:", *lines, f"{when} {elsewhere}"]
+
+
+def for_own_control_planes(chosen: Settings, warn: Say) -> dict[str, str]:
+    """Return the settings for control planes that join through Regrow, but are the user's own.
+
+    The functions cannot tell them from created ones, so they would get the same defaults.
+    """
+    missing = {name: value for name, value in _OF_OWN_CONTROL_PLANES.items() if name not in chosen}
+    if missing:
+        values = ", ".join(f"{name}={value}" for name, value in missing.items())
+        warn(f"Regrow sets {values}, because `regrow create` has not made these control planes.")
+    return {**chosen, **missing}
 
 
 def new_default_needs(
