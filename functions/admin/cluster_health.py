@@ -22,8 +22,14 @@ _SWEEP_OVERDUE = timedelta(minutes=5)
 _BLOCKED_FOR = timedelta(minutes=1)
 """A shorter drain that waits for a disruption budget is no trouble. That is the budget's job."""
 _SAID_BY_A_MACHINE = frozenset({"action-postponed", "conflicting-data", "repair-exhausted"})
-_NO_WAIT_ENDS = ("certificates-expire", "authorities-expire", "upkeep-failed", "renewal-refused")
-"""An upgrade renews certificates, and workers with local volumes must not delay it."""
+_NO_WAIT_ENDS = (
+    "certificates-expire",
+    "authorities-expire",
+    "upkeep-failed",
+    "renewal-refused",
+    "probe-blocked",
+)
+"""An upgrade renews certificates, and neither local volumes nor blocked probes must delay it."""
 
 
 class State(IntEnum):

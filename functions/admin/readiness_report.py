@@ -56,7 +56,7 @@ def readiness_report(ready: Readiness, settings: Settings, now: datetime) -> Rea
         "warnings": majority_warnings(zones, evidence.desired) if evidence else [],
         "protected": settings.policy.is_protected,
         "loses_at_most_s": _loses_at_most_s(ready, settings, now),
-        "rehearses": settings.policy.rehearses,
+        "rehearses": settings.policy.rehearses_daily(ready.groups),
         "rehearsals": rehearsals_report(ready.rehearsals),
     }
 

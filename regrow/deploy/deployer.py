@@ -48,7 +48,7 @@ from regrow.deploy.hook_timeouts import reject_long_deadlines
 from regrow.deploy.instance_profiles import other_settings, with_profiles
 from regrow.deploy.monitoring.limits import Limit
 from regrow.deploy.moving_secrets import new_identities, secret_changes
-from regrow.deploy.new_defaults import new_default_needs, new_default_notes
+from regrow.deploy.new_defaults import for_own_control_planes, new_default_needs, new_default_notes
 from regrow.deploy.packaging.build_folder import cache
 from regrow.deploy.packaging.chalice_project import (
     ENVIRONMENT,
@@ -142,6 +142,10 @@ class Deployer:
         self._backups = choices.backups and Backups(previous, self._chosen, choices.backups)
         settings = self._backups.settings if self._backups else self._chosen
         self._setting_notes: list[str] = []
+        if self._backups and API_SERVER not in settings:
+            formation = self._session.client("cloudformation")
+            if not standing(names.stack(previous.cluster, "cluster"), formation):
+                settings = for_own_control_planes(settings, self._setting_notes.append)
         if self._backups and not {API_SERVER, FREQUENT_SNAPSHOTS} & settings.keys():
             # `regrow create` passes no `backups`, and has checked the subnets of its file.
             subnets = given_subnets(previous.cluster, self._session.client("cloudformation"))

@@ -28,6 +28,7 @@ from regrow.basics.changes import Plan
 from regrow.deploy.configuring import limits_changes, settings_changes
 from regrow.deploy.deployed_limits import as_changes
 from regrow.deploy.monitoring.limits import Limit, limits_with, read_limits
+from regrow.deploy.new_defaults import REVISION_OUTPUT
 from regrow.deploy.previous import Origin, PreviousDeployment
 from regrow.deploy.settings import (
     MARK_PODS,
@@ -104,6 +105,8 @@ def plan_change(
             notes.append(f"{entry.name} has no alarm while {MONITORING} is minimal.")
     else:
         _refuse_without_effect(entry.name, value, previous)
+        if value == "none" and entry.name == FREQUENT_SNAPSHOTS:
+            _refuse_older_functions(entry.name, previous)
         written = dict.fromkeys(names_of(entry.name)) | {entry.name: value}
         changes = list(settings_changes(previous, written))
     if tag:
@@ -121,6 +124,13 @@ def _summary(entry: Entry, value: str | None) -> str:
     if usual not in ("", value):
         action += f", which means {usual}"
     return f"This {action}. All other values stay."
+
+
+def _refuse_older_functions(name: str, previous: PreviousDeployment) -> None:
+    if REVISION_OUTPUT not in previous.outputs:
+        raise click.ClickException(
+            f"The installed functions would stop at this value of {name}. Upgrade them first."
+        )
 
 
 def _refuse_without_effect(name: str, value: str | None, previous: PreviousDeployment) -> None:

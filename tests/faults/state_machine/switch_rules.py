@@ -35,7 +35,9 @@ def move_pods(cluster: Cluster, is_on: bool) -> None:
 
 def rehearse(cluster: Cluster, is_on: bool) -> None:
     settings = cluster.drive.settings
-    cluster.drive.settings = replace(settings, policy=replace(settings.policy, rehearses=is_on))
+    cluster.drive.settings = replace(
+        settings, policy=replace(settings.policy, rehearses=is_on, rehearses_unhealed=is_on)
+    )
 
 
 def mark_pods(cluster: Cluster, is_on: bool) -> None:
