@@ -14,6 +14,7 @@ import yaml
 from functions.domain.objects.lifecycle_hooks import HOOK_TIMEOUT_S
 from functions.domain.objects.printable import command_line
 from functions.domain.objects.resources import CLUSTER_TAG, MODE_TAG
+from functions.domain.policy.policy import Mode
 from functions.domain.policy.stage_tags import tags_of, tags_to_heal
 from regrow import PROJECT
 from regrow.aws import names
@@ -21,15 +22,15 @@ from regrow.aws.kms_keys import KEY_OUTPUT, own_alias
 from regrow.aws.template_files import SECRETS, with_long_names
 from regrow.basics.progress import Progress
 from regrow.basics.version import VERSION_VARIABLE, own_version
+from regrow.deploy.alert_targets import AlertTargets
 from regrow.deploy.instance_profiles import other_settings, with_profiles
-from regrow.deploy.monitoring.limits import read_limits
 from regrow.deploy.new_defaults import new_default_notes
 from regrow.deploy.packaging.build_folder import cache
 from regrow.deploy.packaging.chalice_project import KEY_VARIABLE, Network, Project, write_project
 from regrow.deploy.packaging.package import build_package
 from regrow.deploy.previous import read_previous
 from regrow.deploy.secrets_key import SecretsKey, stores_secrets
-from regrow.deploy.settings import CONTROL_PLANES, OF_AUTHORITIES, REHEARSE
+from regrow.deploy.settings import CONTROL_PLANES, MARK_PODS, OF_AUTHORITIES, REHEARSE
 from regrow.deploy.token_readers import TokenReaders
 from regrow.deploy.whole_template import CODE, whole_template
 from regrow.existing.cluster_objects import (
@@ -41,7 +42,14 @@ from regrow.existing.cluster_objects import (
 from regrow.existing.eks import access_entries
 from regrow.existing.group_tags import TERMINATE_HOOK
 from regrow.existing.stages import settings_of
-from regrow.existing.terraform import MODULE, write_module
+from regrow.existing.terraform import (
+    MODULE,
+    GroupVariables,
+    Variables,
+    write_module,
+    write_variables,
+)
+from regrow.existing.terraform_owned import hcl
 
 if TYPE_CHECKING:
     from regrow.existing.cluster import ExistingCluster
@@ -58,18 +66,28 @@ def write_files(
     folder: Path,
     alarm_email: str = "",
     kms_key: str | None = None,
+    variables: Variables | None = None,
 ) -> None:
     """Write a template, the functions' code, manifests and instructions. Replace older files.
 
     This only reads the account. If the functions already exist, the template keeps their settings,
-    except for those about the API server.
+    except for those about the API server. `variables` replace these settings, `alarm_email` and the
+    cluster's network, in the template and in the module.
     """
+    is_declared = variables is not None
+    variables = variables or Variables(
+        groups={group.name: GroupVariables() for group in cluster.groups},
+        receivers=AlertTargets(email=alarm_email),
+        network=cluster.network or Network(),
+    )
+    alarm_email = variables.receivers.email
     folder.mkdir(parents=True, exist_ok=True)
     caller = account.client("sts").get_caller_identity()["Arn"]
     _, partition, _, _, account_id, *_ = caller.split(":")
     topic = f"arn:{partition}:sns:{account.region_name}:{account_id}:regrow-{cluster.name}-alarms"
     previous = read_previous(cluster.name, account.session)
-    say, chosen = Progress().say, other_settings(previous) | settings_of(cluster, previous.settings)
+    own = dict(variables.settings) if is_declared else other_settings(previous)
+    say, chosen = Progress().say, own | settings_of(cluster, previous.settings)
     settings = with_profiles(previous, chosen, say, cluster.ready)
     deployed = {key: value for key, value in settings.items() if key not in _OF_PROTECT}
     has_secrets = stores_secrets(previous, settings, "")
@@ -84,19 +102,21 @@ def write_files(
             "subscription. The Terraform module subscribes webhook_url again. Without the module, "
             "subscribe the URL to the topic yourself. The webhook must then confirm it again"
         )
+    if previous.mode is not Mode.OBSERVE and MARK_PODS not in chosen:
+        say("Also apply mark-pods.yaml, or set REGROW_MARK_PODS to no. Otherwise each mark fails")
     if key.is_moving and previous.functions and not cluster.api.eks:
         renew = command_line("regrow", "install", "--renew", "--cluster", cluster.name)
         say(f"After you have deployed the files, replace and revoke the old tokens: {renew}")
     template = whole_template(
         cluster.name,
         app=PROJECT / "app.py",
-        network=cluster.network or Network(),
+        network=variables.network,
         settings={
             **deployed,
             **settings_of(cluster, previous.settings),
             VERSION_VARIABLE: own_version(),
         },
-        limits=read_limits(),
+        limits=variables.thresholds,
         topic_arn=topic,
         alarm_email=alarm_email,
     )
@@ -117,8 +137,9 @@ def write_files(
     _write_manifest(folder / "observe.yaml", objects_to_observe(on_eks=on_eks))
     _write_manifest(folder / "heal.yaml", objects_to_heal(on_eks=on_eks))
     _write_manifest(folder / "mark-pods.yaml", objects_to_mark(on_eks=on_eks))
-    write_module(cluster, folder, account=account_id, region=account.region_name)
-    instructions = _instructions(cluster, alarm_email)
+    write_module(cluster, folder, topic_arn=topic)
+    write_variables(folder, variables)
+    instructions = _instructions(cluster, alarm_email, is_declared=is_declared)
     (folder / "README.md").write_text(instructions)
 
 
@@ -136,7 +157,7 @@ def _write_manifest(file: Path, objects: Objects) -> None:
     file.write_text(yaml.safe_dump_all(objects, sort_keys=False))
 
 
-def _instructions(cluster: ExistingCluster, alarm_email: str) -> str:
+def _instructions(cluster: ExistingCluster, alarm_email: str, *, is_declared: bool) -> str:
     """Return the README that says how to observe, heal and remove with the written files.
 
     On EKS, it has no step about tokens, because the functions need none there.
@@ -157,8 +178,13 @@ def _instructions(cluster: ExistingCluster, alarm_email: str) -> str:
     if cluster.api.eks:
         tokens = ""
     entries = "".join(
-        f"       {_hcl(group.name)} = {{ heal = false }}\n" for group in cluster.groups
+        f"       {hcl(group.name)} = {{ heal = false }}\n" for group in cluster.groups
     )
+    entries = f"     groups = {{\n{entries}     }}\n"
+    if is_declared:
+        entries = (
+            "     # The cluster file has decided the rest. A variable here replaces its value.\n"
+        )
     tags_for_observing = _tags(tags_of(name))
     tags_for_healing = _tags(tags_to_heal(repair=False))
     return f"""# Regrow for {name}
@@ -178,7 +204,8 @@ The stack has a KMS key for the functions' tokens, unless you have chosen anothe
 ## With Terraform or OpenTofu
 
 The module does the steps of the other sections, except those in the cluster.
-`{MODULE}/variables.tf` explains its variables.
+`{MODULE}/variables.tf` explains its variables: each group's stage and tags, settings,
+thresholds, the network and the receivers of alerts. A wrong value fails the plan.
 
 1. Apply `observe.yaml`: `kubectl apply --server-side -f observe.yaml`
 2. Add this to your code, and apply it. FOLDER is the path to this folder, beginning with `./`.
@@ -187,16 +214,14 @@ The module does the steps of the other sections, except those in the cluster.
    module "regrow" {{
      source = "FOLDER/{MODULE}"
      bucket = "BUCKET"
-     groups = {{
-{entries}     }}
-   }}
+{entries}   }}
    ```
 
 3. If Terraform makes the groups, give their provider `ignore_tags {{ key_prefixes = ["regrow:"] }}`
    and each group `lifecycle {{ ignore_changes = [suspended_processes] }}`.
 {tokens}
-To heal a group, apply `heal.yaml`, set `heal = true`, and run the commands in the module's output
-`load_balancer_commands`.
+To heal a group, apply `heal.yaml` and `mark-pods.yaml`, set `heal = true`, and run the commands in
+the module's output `load_balancer_commands`.
 
 ## Observe
 
@@ -214,18 +239,19 @@ To heal a group, apply `heal.yaml`, set `heal = true`, and run the commands in t
 {tags_for_observing}{tokens}
 ## Heal a group
 
-1. Apply `heal.yaml`.
+1. Apply `heal.yaml` and `mark-pods.yaml`.
 2. Deploy the stack again, with `--parameter-overrides Mode=by-group`.
 3. Put the tag `{CLUSTER_TAG}` = `{name}` on the group's target groups
    and classic load balancers.
-4. Put these tags on the group. `{MODE_TAG}` must also be on its machines, and propagate at launch.
+4. Put these tags on the group. Add `{MODE_TAG}` last, because a healed group without the others is
+   repaired. It must also be on the group's machines, and propagate at launch.
 
 {tags_for_healing}5. Give the group a lifecycle hook `{TERMINATE_HOOK}`
    for `autoscaling:EC2_INSTANCE_TERMINATING`. Its timeout is {HOOK_TIMEOUT_S} seconds and its
    default result is `CONTINUE`.
 
-To take the pods of a silent host out of their Services within seconds, also apply `mark-pods.yaml`,
-and give the functions the variable `REGROW_MARK_PODS=yes`.
+Settings are variables of the functions in `{_TEMPLATE}`. With `REGROW_MARK_PODS=no`, you do not
+need `mark-pods.yaml`, but the pods of a silent host stay in their Services for longer.
 
 For minimal monitoring, deploy the stack with `--parameter-overrides Monitoring=minimal`.
 
@@ -235,11 +261,6 @@ For minimal monitoring, deploy the stack with `--parameter-overrides Monitoring=
    permissions in the cluster.
 2. Remove the same from your code.
 """
-
-
-def _hcl(text: str) -> str:
-    """Return the text as a string of Terraform, in which `${` and `%{` would begin a template."""
-    return json.dumps(text, ensure_ascii=False).replace("${", "$${").replace("%{", "%%{")
 
 
 def _tags(tags: Mapping[str, str]) -> str:
