@@ -78,7 +78,8 @@ class FakeKubernetes(FakeService):
 
     def pods_in(self, namespace: str) -> tuple[Pod, ...]:
         with self.call("pods_in") as world:
-            return tuple(pod for pod in world.pods if pod.namespace == namespace)
+            placed = (replace(pod, node_name=where) for pod, where in world.pods.items())
+            return tuple(pod for pod in placed if pod.namespace == namespace)
 
     def exhausted_budgets(self) -> dict[str, frozenset[str]]:
         with self.call("exhausted_budgets") as world:
