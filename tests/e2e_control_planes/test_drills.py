@@ -10,6 +10,7 @@ from typing import Any
 import pytest
 
 from lab.cluster import Cluster, wait_for
+from lab.drills.helpers.restore_setup import ASK, with_lines
 from lab.drills.helpers.stolen_token import run_in
 from lab.drills.helpers.target_groups import api_targets
 from lab.drills.kinds import KINDS
@@ -71,13 +72,16 @@ def test_the_cluster_recovers_from_the_loss_of_a_control_plane(cluster: Cluster,
     assert broken(run(cluster, KINDS[name], print)) == []
 
 
-def test_a_running_machine_with_a_stopped_etcd_is_reported_and_left_alone(cluster: Cluster) -> None:
+def test_with_restore_ask_a_machine_with_a_stopped_etcd_is_only_reported(cluster: Cluster) -> None:
     scene = scene_of(cluster)
     ours = sorted(cluster.members(cluster.control_plane_group)[0])
     silent, asked = ours[0], ours[1]
     # Without its etcd, the machine's API server exits, so its kubelet goes silent too. Raise
     # `silent-after`, because Regrow would otherwise repair the machine for that silence.
-    with policy(cluster, {"silent-after": "86400"}, group=cluster.control_plane_group):
+    with (
+        with_lines(*ASK)(cluster, None),
+        policy(cluster, {"silent-after": "86400"}, group=cluster.control_plane_group),
+    ):
         stop_its_etcd(cluster, scene, silent, ours)
         wait_for("etcd whole again", lambda: answering(cluster, asked) == ours, every_s=1)
         wait_for(

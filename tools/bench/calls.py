@@ -139,14 +139,12 @@ def count_idle_minute(cluster: Cluster, audit: AuditLog, say: Say) -> dict[str, 
         crowd(cluster, "idle", missing, template=admitting_probes) as fake_machines,
     ):
         fake_machines.make_nodes()
-        with _alarms_muted(cluster), fake_machines.beating():
+        # The bills of installed clusters use these counts too, and snapshots have their own price.
+        hourly = configured(cluster, ("sweep",), {"REGROW_FREQUENT_SNAPSHOT_S": "none"})
+        with hourly, _alarms_muted(cluster), fake_machines.beating():
             with configured(cluster, ("sweep", "remediate"), {"REGROW_MARK_PODS": "no"}):
                 plain = _median_minute(cluster, audit, say)
-            with (
-                configured(cluster, ("sweep", "remediate"), {"REGROW_MARK_PODS": "yes"}),
-                answering_for(SUBNETS["a"]),
-                answering_for(SUBNETS["b"]),
-            ):
+            with answering_for(SUBNETS["a"]), answering_for(SUBNETS["b"]):
                 marking = _median_minute(cluster, audit, say)
             if any(item["sk"]["S"] == "silent-hosts" for item in cluster.query("said")):
                 raise RuntimeError("some hosts have not answered, so these minutes were not idle")

@@ -142,7 +142,7 @@ def test_create_is_repeatable_and_an_upgrade_keeps_open_cases(
         for line in told.lines
         if line.startswith("stack ") and line.endswith(" is up to date")
     }
-    assert fitting == set(stacks(site, "whole")) - {"monitoring", "secrets", "upkeep"}
+    assert fitting == set(stacks(site, "whole")) - {"monitoring", "secrets", "upkeep", "zones"}
     assert fitting > {"network", "snapshots", "cluster", "workers-worker"}
     assert NOTHING_TO_CHANGE in told.lines
     assert functions(site, "whole") == found

@@ -55,6 +55,7 @@ def test_create_finishes_after_it_was_killed_behind_each_step(world: World) -> N
         "monitoring",
         "upkeep",
         "secrets",
+        "zones",
     )
     assert {("CreateStack", f"regrow-killed-{part}") for part in parts} <= set(killer.steps)
     assert ("UpdateAutoScalingGroup", "regrow-killed-worker") in killer.steps

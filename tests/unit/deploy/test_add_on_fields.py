@@ -100,7 +100,7 @@ def test_a_wrong_field_is_refused(wrong, message):
 
 
 def test_a_subnet_that_the_groups_can_outgrow_gets_a_warning():
-    checked = Checked(True, {}, {}, zones=("a", "b", "c"))
+    checked = Checked(True, {}, {}, zones=("a", "b", "c"), subnet_zones=("a", "b", "c"))
     assert warnings_about(with_network(cidr="10.244.0.0/19"), checked) == []
     (warning,) = warnings_about(with_network(cidr="10.244.0.0/20"), checked)
     assert "for 16 Nodes, but the groups may grow to 23 machines" in warning
@@ -109,7 +109,7 @@ def test_a_subnet_that_the_groups_can_outgrow_gets_a_warning():
 @pytest.mark.parametrize(("way_out", "warnings"), [("nat", 0), ("endpoints", 1)])
 def test_a_network_whose_images_cannot_be_pulled_gets_a_warning(way_out, warnings):
     spec = parse_spec(SMALLEST | {"pod_network": FLANNEL, "network": {"way_out": way_out}})
-    checked = Checked(True, {}, {}, zones=("a", "b", "c"))
+    checked = Checked(True, {}, {}, zones=("a", "b", "c"), subnet_zones=("a", "b", "c"))
     assert warnings_about(spec, checked) == []
     assert len(warnings_about(replace(spec, cluster={"ImageId": "ami-1"}), checked)) == warnings
 

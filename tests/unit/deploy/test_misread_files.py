@@ -33,7 +33,9 @@ def accepted(end):
 
 def warnings(end):
     zones = ("a", "b", "c")
-    return " ".join(warnings_about(read(end), Checked(True, {}, {}, zones=zones)))
+    return " ".join(
+        warnings_about(read(end), Checked(True, {}, {}, zones=zones, subnet_zones=zones))
+    )
 
 
 @pytest.mark.parametrize(

@@ -34,7 +34,9 @@ FILE = {"name": "mine", "image": "ami-0123456789abcdef0", "workers": {"worker": 
 )
 def test_a_zone_with_a_majority_gets_a_warning(count, zones, held):
     spec = parse_spec(FILE | {"control_planes": {"count": count}})
-    warnings = warnings_about(spec, Checked(True, {}, {}, zones=tuple(zones)))
+    warnings = warnings_about(
+        spec, Checked(True, {}, {}, zones=tuple(zones), subnet_zones=tuple(zones))
+    )
     assert [text.partition(".")[0] for text in warnings] == (
         [f"One zone holds {held}"] if held else []
     )
@@ -44,7 +46,8 @@ def test_a_zone_with_a_majority_gets_a_warning(count, zones, held):
 def test_given_subnets_count_as_zones_for_the_default_of_three(subnets, warnings):
     given = [f"subnet-0123456789abcdef{number}" for number in range(subnets)]
     spec = parse_spec(FILE | {"network": {"subnets": given}})
-    assert len(warnings_about(spec, Checked(True, {}, {}))) == warnings
+    checked = Checked(True, {}, {}, subnet_zones=tuple("abc"[:subnets]))
+    assert len(warnings_about(spec, checked)) == warnings
 
 
 def about(workers, *, has_volumes=True, **more):

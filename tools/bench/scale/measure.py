@@ -156,7 +156,6 @@ def _handlers(url: str) -> subprocess.Popen[str]:
         "REGROW_INBOX_QUEUE_URL": f"{url}/inbox",
         "REGROW_KUBECONFIG_PATH": "/regrow/big",
         "REGROW_TOPIC_ARN": "arn:aws:sns:us-east-1:123456789012:alerts",
-        "REGROW_MARK_PODS": "yes",
         "REGROW_WORKER_PROFILES": "regrow-big-worker",
         "REGROW_CONTROL_PLANE_PROFILES": "regrow-big-worker",
     }
