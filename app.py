@@ -213,7 +213,7 @@ def _create_ahead(*clients: LazyClient) -> None:
 @contextmanager
 def _log(function: str) -> Iterator[Log]:
     if function not in _WITH_INVALID_SETTINGS:
-        _settings().require_valid()
+        _require_valid_settings()
     log = _log_of(function)
     try:
         yield log
@@ -230,6 +230,11 @@ def _log_of(function: str) -> Log:
 @cache
 def _settings() -> Settings:
     return Settings.despite_errors(os.environ)
+
+
+@cache
+def _require_valid_settings() -> None:
+    Settings.from_env(os.environ)
 
 
 def _admin_ports(ports: Ports) -> AdminPorts:

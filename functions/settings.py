@@ -143,7 +143,8 @@ class Settings:
     def from_env(cls, environment: Mapping[str, str]) -> Settings:
         """Read the settings. Raise a ConfigurationError that lists all wrong values at once."""
         settings = cls.despite_errors(environment)
-        settings.require_valid()
+        if settings.invalid:
+            raise ConfigurationError("; ".join(settings.invalid.values()))
         return settings
 
     @classmethod
@@ -157,10 +158,6 @@ class Settings:
                 f"{errors}. A deployment sets them from the remediator's stack."
             )
         return replace(settings, invalid=reader.errors)
-
-    def require_valid(self) -> None:
-        if self.invalid:
-            raise ConfigurationError("; ".join(self.invalid.values()))
 
     @classmethod
     def of_choices(cls, chosen: Mapping[str, str]) -> tuple[Settings, tuple[str, ...]]:
