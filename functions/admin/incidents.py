@@ -14,6 +14,8 @@ from typing import Any
 
 from functions.domain.objects.history import Entry
 
+DRAINED_BY_OTHERS = "another tool drained the Node"
+_REMOVE_PODS = frozenset({"Evict", "DeleteRemainingPods", "DeletePods", "MovePods"})
 _TROUBLE = frozenset({"dead", "leaving", "unhealthy", "joining"})
 _AT_REST = frozenset({"healthy", "standby", "unmanaged"})
 _REPAIRS = {"RestartService": "a restart", "RebootInstance": "a reboot"}
@@ -61,8 +63,31 @@ class Incident:
         return _is_observation(self.entries[0])
 
     @property
+    def drained_by_others(self) -> bool:
+        """Whether a pass found a drain before Regrow had tried to remove any pod."""
+        for entry in self.entries:
+            if entry.get("found_drain"):
+                return True
+            failures = filter(None, (entry.get("failure"), *entry.get("failed_steps", ())))
+            tried = {
+                *step_names(entry),
+                entry.get("waits_in"),
+                *(one.get("step") for one in failures),
+            }
+            if tried & _REMOVE_PODS:
+                return False
+        return False
+
+    @property
     def result(self) -> str | None:
         """Return how it ended, or None if the history does not say so yet."""
+        result = self._own_result
+        if result and self.drained_by_others:
+            return f"{result}; {DRAINED_BY_OTHERS}{' too' * ('Evict' in self.steps)}"
+        return result
+
+    @property
+    def _own_result(self) -> str | None:
         last = self.entries[-1]
         if self.is_observation:
             return last["then"]

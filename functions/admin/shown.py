@@ -58,7 +58,7 @@ FACTS: Mapping[type, str] = {
         "metadata_tokens metadata_hops instance_type"
     ),
     MachineEvidence: "at occasion cause cause_in parts unread journals",
-    Observation: "instance group verdict reason steps since until",
+    Observation: "instance group verdict reason steps since until drained_by_others",
     Absent: "",
     Unknown: "reason",
     ManagedGroups: "groups ec2_knows_others",

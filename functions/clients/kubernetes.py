@@ -620,6 +620,8 @@ def _pod(raw: dict[str, Any]) -> Pod:
         ready=_ready(raw),
         marks_quickly=annotations.get(QUICK_ANNOTATION) == "true",
         is_marked=workloads.condition(raw, "Ready").get("reason") == MARK_REASON,
+        is_evicted="deletionTimestamp" in metadata
+        and workloads.condition(raw, "DisruptionTarget").get("reason") == "EvictionByEvictionAPI",
         containers_ready=pod_readiness.containers_ready(raw),
         resource_version=metadata.get("resourceVersion", ""),
         selectors=workloads.selectors_of(spec),

@@ -197,7 +197,10 @@ def _add_workload(facts: Facts, ports: Ports, pool: Executor) -> Facts:
     is_drained = facts.is_drained_in_service or (
         (_may_be_leaving(facts) or facts.renewal) and facts.draining_since
     )
-    if isinstance(facts.node, Node) and (has_ended or is_drained):
+    # The history says whether another tool drains the Node.
+    is_cordoned = isinstance(facts.node, Node) and facts.node.cordoned_by_others
+    may_be_drained = is_drained or (is_cordoned and _may_be_leaving(facts))
+    if isinstance(facts.node, Node) and (has_ended or may_be_drained):
         name = facts.node.name
         reading_pods = pool.submit(read_or_unknown, lambda: ports.kubernetes.pods_on(name))
         if has_ended:

@@ -13,7 +13,7 @@ from functions.domain.machine.assess import Verdict, VerdictKind
 from functions.domain.machine.facts import Absent, Facts, Unknown, read_or_unknown
 from functions.domain.machine.observation import Observation
 from functions.domain.objects.history import Entry
-from functions.domain.objects.resources import InstanceId
+from functions.domain.objects.resources import InstanceId, Node
 from functions.reconcile.plan import STEP_WORDS, AlertLaunchFailed, Plan, Requeue, RestartService
 from functions.reconcile.ports import Table
 
@@ -37,27 +37,45 @@ def is_trouble(verdict: Verdict, plan: Plan, facts: Facts) -> bool:
     return not plan.only_writes_records
 
 
+def shows_drain(verdict: Verdict, facts: Facts) -> bool:
+    """Return whether the Node of a leaving or dead machine shows a drain before this pass.
+
+    That drain is another tool's, unless Regrow has removed pods there before.
+    """
+    node, pods = facts.node, facts.pods
+    is_going = verdict.kind in (VerdictKind.LEAVING, VerdictKind.DEAD)
+    if not is_going or not isinstance(node, Node) or isinstance(pods, Unknown):
+        return False
+    is_empty = all(pod.is_terminating for pod in pods if pod.blocks_drain)
+    return any(pod.is_evicted for pod in pods) or (node.cordoned_by_others and is_empty)
+
+
 def record_observation(
-    machine: InstanceId, verdict: Verdict, plan: Plan, store: Table, *, now: datetime
+    facts: Facts, verdict: Verdict, plan: Plan, store: Table, *, now: datetime
 ) -> None:
     """Record the problem of a machine, but only once.
 
     Regrow does not solve the problem, so each sweep finds it again.
 
-    Nothing is written while the machine has an open observation with the same verdict. Otherwise
-    this stores an observation and an entry in the machine's history.
+    While the machine has an open observation with the same verdict, this only adds that another
+    tool has drained its Node. Otherwise it stores an observation and an entry in its history.
     """
-    kind = verdict.kind.value
+    machine, kind = facts.instance_id, verdict.kind.value
+    is_drained = shows_drain(verdict, facts)
     for observation in store.observations():
         is_same = observation.instance == machine and observation.verdict == kind
         if is_same and observation.until is None:
+            if is_drained and not observation.drained_by_others:
+                store.save_observation(replace(observation, drained_by_others=True))
             return
     actions = [step for step in plan.steps if not isinstance(step, Requeue)]
     steps = tuple(step.NAME for step in actions)
     if verdict.kind is VerdictKind.JOINING or plan.only_writes_records:
         steps = (_FIRST_STEPS.get(verdict.kind, ""),)
     group = verdict.group.name if verdict.group else ""
-    new_observation = Observation(machine, group, kind, verdict.reason, steps, now)
+    new_observation = Observation(
+        machine, group, kind, verdict.reason, steps, now, drained_by_others=is_drained
+    )
     store.save_observation(new_observation)
     listed = ", ".join(STEP_WORDS[step] for step in steps if step in STEP_WORDS)
     entry: Entry = {
@@ -67,6 +85,8 @@ def record_observation(
         "steps": [],
         "then": f"Regrow only observes. It would {listed}",
     }
+    if is_drained:
+        entry["found_drain"] = True
     store.write_history(machine, now, entry)
 
 

@@ -33,7 +33,7 @@ from functions.reconcile.notify import (
     notify_or_raise,
 )
 from functions.reconcile.observe_workloads import note_refusal
-from functions.reconcile.observing import is_trouble, record_observation
+from functions.reconcile.observing import is_trouble, record_observation, shows_drain
 from functions.reconcile.plan import (
     STEP_WORDS,
     CompleteHook,
@@ -81,7 +81,7 @@ def record_pass(
         if decision.refusal and decision.refusal.observed:
             facts, verdict, plan = decision.facts, decision.verdict, decision.plan
             if is_trouble(verdict, plan, facts):
-                record_observation(facts.instance_id, verdict, plan, ports.store, now=now)
+                record_observation(facts, verdict, plan, ports.store, now=now)
             return
         refusal_reported = _record(request, decision, outcome, ports, now=now)
     except (RetryableError, ConfigurationError) as error:
@@ -272,6 +272,8 @@ def _write_history(
     }
     if decision.refusal and decision.refusal.continues_when:
         entry["lifted_by"] = decision.refusal.continues_when
+    if shows_drain(decision.verdict, decision.facts):
+        entry["found_drain"] = True
     if outcome.waits_in:
         entry["waits_in"] = outcome.waits_in
     if outcome.failure:

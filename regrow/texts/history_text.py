@@ -3,13 +3,13 @@
 from __future__ import annotations
 
 from collections.abc import Iterable, Iterator, Sequence
-from datetime import datetime
+from datetime import datetime, timedelta
 from itertools import groupby
 
 from rich.console import Group, RenderableType
 
 from functions.admin.answers.history import IncidentReport, ObservationReport, Report
-from functions.admin.incidents import incidents
+from functions.admin.incidents import DRAINED_BY_OTHERS, incidents
 from functions.domain.objects.durations import duration_text
 from functions.domain.objects.history import Entry
 from functions.domain.objects.printable import excerpt, printable
@@ -18,6 +18,7 @@ from regrow.texts.timeline import Line, outcome, timeline
 from regrow.texts.words import plan_text
 
 _CAUSE_LENGTH = 60
+_SAME_DEPARTURE = timedelta(minutes=10)
 
 
 def history(entries: Sequence[Entry], start: datetime | None) -> str:
@@ -125,6 +126,7 @@ def observed(observations: Sequence[ObservationReport], group: str) -> str:
     """
     if not observations:
         return f"Regrow has seen no trouble in {printable(group)}."
+    observations = _once_each(observations)
     count = len(observations)
     times = f"{count} times"
     if count == 1:
@@ -133,6 +135,37 @@ def observed(observations: Sequence[ObservationReport], group: str) -> str:
     for observation in observations:
         lines += _observation(observation)
     return "\n".join(lines)
+
+
+def _once_each(observations: Sequence[ObservationReport]) -> list[ObservationReport]:
+    """Join the departure of a machine with its end, because one scale-in causes both."""
+    joined: list[ObservationReport] = []
+    leaving: dict[str, int] = {}
+    for one in sorted(observations, key=lambda one: datetime.fromisoformat(one["since"])):
+        machine = one["instance"]
+        place = leaving.pop(machine, None)
+        if place is not None and _goes_on(joined[place], one):
+            first = joined[place]
+            joined[place] = {
+                **first,
+                "steps": list(dict.fromkeys([*first["steps"], *one["steps"]])),
+                "verdict": "leaving, then dead" if one["verdict"] == "dead" else "leaving",
+                "until": one["until"],
+                "drained_by_others": any(part.get("drained_by_others") for part in (first, one)),
+            }
+        else:
+            place = len(joined)
+            joined.append(one)
+        if one["verdict"] == "leaving":
+            leaving[machine] = place
+    return joined
+
+
+def _goes_on(departure: ObservationReport, later: ObservationReport) -> bool:
+    """A sweep may close the departure before it finds the machine dead."""
+    ended_at = datetime.fromisoformat(departure["until"] or later["since"])
+    pause = datetime.fromisoformat(later["since"]) - ended_at
+    return later["verdict"] in ("leaving", "dead") and pause <= _SAME_DEPARTURE
 
 
 def _observation(observation: ObservationReport) -> Iterator[str]:
@@ -149,7 +182,8 @@ def _observation(observation: ObservationReport) -> Iterator[str]:
     plan = plan_text(observation["steps"], installed=False)
     machine = observation["instance"]
     began_at = f"{since:%Y-%m-%d %H:%M}"
-    yield f"  {began_at}  {machine}  {state}, {duration}"
+    by_others = f"; {DRAINED_BY_OTHERS}" if observation.get("drained_by_others") else ""
+    yield f"  {began_at}  {machine}  {state}, {duration}{by_others}"
     # The plan stands in the column of the machine's id.
     indent = " " * 20
     yield f"{indent}Regrow would {plan}"

@@ -26,6 +26,7 @@ class ObservationReport(TypedDict):
     steps: list[str]
     since: str
     until: str | None
+    drained_by_others: NotRequired[bool]
 
 
 class EndedMachine(TypedDict):

@@ -198,6 +198,7 @@ def observation_of(item: Item) -> Observation:
         steps=tuple(map(step_name, item["steps"].split())),
         since=datetime.fromisoformat(since),
         until=_time_or_none(item, "until"),
+        drained_by_others=bool(item.get("drained_by_others")),
     )
 
 

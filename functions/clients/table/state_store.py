@@ -784,6 +784,7 @@ class StateStore(
             "reason": observation.reason,
             "steps": " ".join(observation.steps),
             "until": until.isoformat() if until else None,
+            "drained_by_others": int(observation.drained_by_others) or None,
             "expires_at": epoch_seconds(observation.since + OBSERVATIONS_KEPT),
         }
         self._table.put(without_none(item))

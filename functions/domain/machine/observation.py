@@ -13,6 +13,7 @@ class Observation:
     """A problem of one machine. `steps` are the first steps that Regrow would have taken.
 
     `until` is when the problem ended without Regrow. It is None while the problem lasts.
+    `drained_by_others` means that another tool has drained the Node.
     """
 
     instance: InstanceId
@@ -22,3 +23,4 @@ class Observation:
     steps: tuple[str, ...]
     since: datetime
     until: datetime | None = None
+    drained_by_others: bool = False

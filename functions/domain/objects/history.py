@@ -29,6 +29,8 @@ class Entry(TypedDict, total=False):
     # What the pass waited for at its end, in which step, and what ends its refusal.
     then: str
     waits_in: str
+    found_drain: bool
+    """Pods had been evicted from the Node before this pass, by Regrow or by another tool."""
     lifted_by: str
     # The call that ended the pass, and those that failed without ending it.
     failure: FailedCall

@@ -677,12 +677,16 @@ class Node:
             return True
         return tainted_at - cordoned_at <= _TAINTED_WITHIN
 
+    @property
+    def cordoned_by_others(self) -> bool:
+        return self.unschedulable and not self.cordoned_by_regrow
+
     def was_cordoned_by_others_before(self, at: datetime) -> bool:
         """Return whether a person or another program had cordoned the Node by then.
 
         If the Node does not say since when it is cordoned, the answer is yes.
         """
-        if not self.unschedulable or self.cordoned_by_regrow:
+        if not self.cordoned_by_others:
             return False
         return self.unschedulable_since is None or self.unschedulable_since <= at
 
@@ -812,6 +816,8 @@ class Pod:
     unready_since: datetime | None = field(default=None, compare=False)
     # It was Ready until a moment ago, as after a reboot. Only a drain asks that.
     is_restarting: bool = field(default=False, compare=False)
+    # It ends because somebody has called the eviction API.
+    is_evicted: bool = field(default=False, compare=False)
 
     @property
     def serves(self) -> bool:
