@@ -30,7 +30,7 @@ from functions.domain.objects.resources import (
     Role,
     Transition,
 )
-from functions.domain.policy.condition_rules import rule_errors
+from functions.domain.policy.condition_rules import misspelt_conditions, rule_errors
 from functions.domain.policy.group_owners import Owner, cloud_labels, lifecycle_hooks, owner_of
 from functions.domain.policy.known_groups import KnownGroups
 from functions.domain.policy.policy import Mode
@@ -218,6 +218,9 @@ def _tag_problems(
         yield f"Regrow renews no machine there, because of the invalid tag {error}.", ""
     for error in rule_errors(group.tags):
         yield f"Regrow does not repair a condition, because {error}.", ""
+    reported = {condition.type for node in cluster.nodes.values() for condition in node.conditions}
+    for error in misspelt_conditions(group.tags, reported):
+        yield f"A tag of the group has no effect, because {error}", ""
     for error in local_volumes_errors(group.tags):
         yield f"Regrow keeps machines with local volumes there, because {error}.", ""
 

@@ -42,6 +42,8 @@ OF_PROFILES = (
     rows.CONTROL_PLANE_PROFILES.name, rows.WORKER_PROFILES.name, rows.ENFORCE_PROFILES.name
 )  # fmt: skip
 """These stay when a deployment replaces the settings."""
+OF_RESTORES = (rows.RESTORE.name, rows.RESTORE_WAIT.name, rows.REPLACE_BROKEN_AFTER.name)
+"""These have an effect only in a cluster that `regrow create` made."""
 PROTECTS = "ProtectsControlPlanes"
 
 

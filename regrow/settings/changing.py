@@ -12,19 +12,16 @@ import click
 from functions.catalogue import GROUP_TAGS, Entry
 from functions.domain.alerts.urgency import MINIMAL_ALARMS
 from functions.domain.machine.pause_settings import invalid_pauses, pauses_from_tags
-from functions.domain.machine.silent_hosts import MOVE_PODS_TAG
 from functions.domain.objects.lifecycle_hooks import HOLD_LAUNCHES_TAG
 from functions.domain.objects.printable import quoted
 from functions.domain.objects.resources import JOINS_TAG, MODE_TAG, Group
-from functions.domain.policy.condition_rules import RULE_TAG, rule_errors
 from functions.domain.policy.instance_profiles import SETTING_OF
-from functions.domain.policy.renewal_tags import WINDOW_TAG, read_renewal_tags, usual_spelling
-from functions.domain.policy.repair_policy import RepairPolicy, repair_policy_of
+from functions.domain.policy.renewal_tags import WINDOW_TAG, usual_spelling
 from functions.settings import FREQUENT_SNAPSHOTS, SAVE_JOURNALS
 from functions.stored_names import current_tags, names_of
-from functions.sweep.group_setup import local_volumes_errors
 from regrow.basics.advice import in_code
 from regrow.basics.changes import Plan
+from regrow.cluster.file.tag_fields import tag_errors
 from regrow.deploy.configuring import limits_changes, settings_changes
 from regrow.deploy.deployed_limits import as_changes
 from regrow.deploy.monitoring.limits import Limit, limits_with, read_limits
@@ -34,6 +31,7 @@ from regrow.deploy.settings import (
     MODE,
     MONITORING,
     OF_AUTHORITIES,
+    OF_RESTORES,
     SET_BY_COMMAND,
     lacks_authorities,
     monitors_minimally,
@@ -45,7 +43,6 @@ from regrow.installation import Account
 from regrow.settings.listing import NO_ALARM, Kind, chosen, find, read_groups
 
 _RESTORE = "REGROW_RESTORE"
-_OF_RESTORES = (_RESTORE, "REGROW_RESTORE_WAIT_S", "REGROW_REPLACE_BROKEN_AFTER_S")
 _HEAL_OR_OBSERVE = "`regrow heal` or `regrow observe`"
 _SET_ELSEWHERE = {
     **SET_BY_COMMAND,
@@ -62,8 +59,6 @@ _LIMIT = re.compile(
     r"(?:(?P<side>above|below) )?(?P<bound>-?[0-9]{1,15}(?:\.[0-9]+)?(?:e[-+]?[0-9]{1,2})?)"
     r"(?: (?P<period>for|within) (?P<minutes>[0-9]{1,9}) ?min)?"
 )
-_LONGEST_TAG_KEY = 128
-_LONGEST_TAG_VALUE = 256
 
 
 def plan_change(
@@ -124,7 +119,7 @@ def _summary(entry: Entry, value: str | None) -> str:
 
 
 def _refuse_without_effect(name: str, value: str | None, previous: PreviousDeployment) -> None:
-    if value is None or name not in _OF_RESTORES:
+    if value is None or name not in OF_RESTORES:
         return
     if previous.origin is not Origin.DEPLOY:
         raise click.ClickException(f"{name} is only for clusters that `regrow create` made.")
@@ -179,22 +174,12 @@ def _tag_plan(
 
 def _tag_errors(key: str, value: str, group: Group) -> list[str]:
     """Check the value alone, as the functions do. Another invalid tag must not stop its repair."""
-    if len(key) > _LONGEST_TAG_KEY or len(value) > _LONGEST_TAG_VALUE:
-        longest = f"{_LONGEST_TAG_KEY} characters in its name and {_LONGEST_TAG_VALUE} in its value"
-        return [f"a tag has at most {longest}"]
-    if key == MOVE_PODS_TAG and value not in ("yes", "no"):
-        return [f"{key} is {quoted(value)}; it must be yes or no"]
-    if key.startswith(RULE_TAG) and {"TYPE", "REASON"}.intersection(key.split(":")):
-        return [f"write the condition into the name, such as {RULE_TAG}KernelDeadlock"]
     tagged = replace(group, tags={key: value})
     now = datetime.now(UTC)
     pauses = invalid_pauses([tagged], (), {}, now)
     ended = [one.until for one in pauses_from_tags([tagged], (), now) if one.until <= now]
     return [
         *(f"{key}: this pause expired at {until:%F %T} UTC" for until in ended),
-        *repair_policy_of(tagged, RepairPolicy()).errors,
-        *rule_errors(tagged.tags),
-        *local_volumes_errors(tagged.tags),
-        *read_renewal_tags(tagged.tags).errors,
+        *tag_errors(key, value),
         *(f"{key}: {pause.error}" for pause in pauses),
     ]

@@ -11,11 +11,20 @@ The most specific tag counts. Without any, workers have a rule for NoPodSandbox.
 from __future__ import annotations
 
 import re
-from collections.abc import Mapping
+from collections.abc import Collection, Mapping
 from datetime import timedelta
+from difflib import get_close_matches
 
 from functions.domain.objects.printable import excerpt, quoted
-from functions.domain.objects.resources import NO_SANDBOX, Condition, Group, Role
+from functions.domain.objects.resources import (
+    AGENT_CONDITIONS,
+    NEEDS_CONFIRMATION,
+    NO_SANDBOX,
+    STATIC_POD_UNHEALTHY,
+    Condition,
+    Group,
+    Role,
+)
 from functions.domain.policy.repair_policy import (
     CONDITIONS_TAG,
     MAX_DELAY,
@@ -30,6 +39,12 @@ RULE_FORMAT = (
     "a wait of 0 to 86400 s, steps in the order restart, reboot, replace, or both, such as "
     "'after=0 reboot=600 replace', or 'none'"
 )
+_KNOWN_TYPES = (
+    *sorted({*NEEDS_CONFIRMATION, *AGENT_CONDITIONS, STATIC_POD_UNHEALTHY}),
+    *("MemoryPressure", "DiskPressure", "PIDPressure", "NetworkUnavailable"),
+)
+"""The conditions of Regrow and of Kubernetes. Other tools may report any type."""
+_SIMILAR = 0.9
 _WAIT = re.compile(r"\s*after=([0-9]{1,5})(?:\s+|$)")
 _OF_WORKERS = {
     NO_SANDBOX: ConditionRule(steps=parse_repair_steps("reboot=600 replace"), is_default=True)
@@ -75,6 +90,27 @@ def rule_errors(tags: Mapping[str, str]) -> tuple[str, ...]:
     """Return what is wrong with each invalid tag `regrow:condition:…`."""
     rules = (_rule_of(key, text) for key, text in tags.items() if key.startswith(RULE_TAG))
     return tuple(rule.error for rule in rules if rule.error)
+
+
+def misspelt_conditions(tags: Mapping[str, str], reported: Collection[str] = ()) -> list[str]:
+    """Return a text for each type in these tags that is nearly a known one, and so never matches.
+
+    `reported` are the types that the cluster's Nodes have. Another tool's types may differ in one
+    digit, so only their capitals are compared.
+    """
+    of_rules = (key.removeprefix(RULE_TAG) for key in tags if key.startswith(RULE_TAG))
+    types = [*(one.partition(":")[0] for one in of_rules), *tags.get(CONDITIONS_TAG, "").split()]
+    known = {one.lower(): one for one in _KNOWN_TYPES}
+    spellings = {one.lower(): one for one in reported} | known
+    texts = []
+    for typed in dict.fromkeys(types):
+        if typed not in reported and typed not in _KNOWN_TYPES:
+            similar = get_close_matches(typed.lower(), known, n=1, cutoff=_SIMILAR)
+            if meant := spellings.get(similar[0] if similar else typed.lower()):
+                texts.append(
+                    f"the condition {excerpt(typed)} never matches; did you mean {excerpt(meant)}?"
+                )
+    return texts
 
 
 def _rule_of(key: str, text: str) -> ConditionRule:

@@ -10,7 +10,12 @@ from collections.abc import Iterator, Mapping
 from typing import Any
 
 from functions.domain.objects.printable import excerpt, quoted
-from functions.domain.policy.condition_rules import RULE_FORMAT, RULE_TAG, rule_errors
+from functions.domain.policy.condition_rules import (
+    RULE_FORMAT,
+    RULE_TAG,
+    misspelt_conditions,
+    rule_errors,
+)
 from regrow.basics.changes import Change
 from regrow.cluster.file.group_tags import present_tags, tag_update
 
@@ -31,6 +36,8 @@ def read_conditions(path: str, given: Mapping[str, object], wrong: list[str]) ->
                 f"{path} has {quoted(name)}; it must be the type of a Node condition, or "
                 '"TYPE:REASON" in quotation marks'
             )
+        elif misspelt := misspelt_conditions({RULE_TAG + name: rule}):
+            wrong.append(f"{path}: {misspelt[0]}")
         elif rule_errors({RULE_TAG + name: rule}):
             wrong.append(f"{path}.{excerpt(name)} is {quoted(value)}; it must be {RULE_FORMAT}")
         else:

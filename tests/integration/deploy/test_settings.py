@@ -210,6 +210,7 @@ def test_the_commands_for_local_volumes_and_pdbs_work_and_a_later_install_keeps_
         ("set regrow:local-volumes yes --group web", 1, "it must be disposable or keep"),
         ("set regrow:condition:Hot soon --group web", 1, "invalid value"),
         ("set regrow:condition:TYPE replace --group web", 1, "into the name"),
+        ("set regrow:condition:NoPodSandBox replace --group web", 1, "mean NoPodSandbox"),
         ("set regrow:pause-until noon --group web", 1, "does not begin with a time"),
         ("set regrow:renew-window Sat 2-6 --group web", 1, "must end with a time zone"),
         ("set regrow:max-age 30 --group web", 1, "with the unit"),
