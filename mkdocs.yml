@@ -51,7 +51,9 @@ nav:
   - Guides:
       - docs/questions.md
       - docs/trial.md
+      - docs/from-nth.md
       - docs/existing-cluster.md
+      - docs/existing-file.md
       - docs/protecting.md
       - docs/terraform.md
       - docs/chalice.md

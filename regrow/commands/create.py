@@ -97,7 +97,7 @@ def create(
         if from_backup:
             preview.creation.backup = choose_backup(spec.name, at, account.session, progress.say)
         if confirmation.dry_run:
-            show_entries(preview, output)
+            show_entries(preview.entries(), output)
             click.echo(f"\n{preview.remarks()}", err=True)
             return
         if confirmation.asks_at_terminal:

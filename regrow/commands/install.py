@@ -17,8 +17,21 @@ from regrow.commands.options import (
 )
 from regrow.installation import Target
 
+_FIELD_OF_OPTION = {
+    "address": "api",
+    "subnet_ids": "network.subnets",
+    "security_group_ids": "network.security_groups",
+    "alarm_email": "tell.email",
+    **{name: f"tell.{name}" for name in ("slack", "webhook", "pager")},
+    "boundary": "account.permissions_boundary",
+    **{name: f"account.{name}" for name in ("role_path", "tags")},
+}
+
 
 @click.command()
+@click.argument(
+    "file", required=False, type=click.Path(exists=True, dir_okay=False, path_type=Path)
+)
 @click.option("--api", "address", help="HOST:PORT at which functions reach the Kubernetes API.")
 @click.option(
     "--subnet-ids",
@@ -58,16 +71,30 @@ from regrow.installation import Target
 @of_a_cluster
 @with_context
 def install(
-    target: Target, confirmation: Confirmation, *, folder: Path | None, renew: bool, **chosen: Any
+    target: Target,
+    confirmation: Confirmation,
+    *,
+    file: Path | None,
+    folder: Path | None,
+    renew: bool,
+    **chosen: Any,
 ) -> None:
     """Install Regrow on the cluster of your kubeconfig, or update it.
 
-    At first, Regrow only reads and reports. It cannot change your cluster or your machines.
-    `regrow heal` lets it act on one group. `regrow uninstall` removes Regrow again.
+    With FILE, one plan brings the installation to all that the file says: each group's stage, the
+    settings and the receivers. `regrow init --from-cluster` writes such a file.
 
-    An update keeps the mode, the settings, the thresholds, the network, the alert receivers, the
-    KMS key, the boundary and the tags.
+    Without FILE, Regrow at first only reads and reports. It cannot change your cluster or your
+    machines. `regrow heal` lets it act on groups. `regrow uninstall` removes Regrow again.
+
+    Such an update keeps the mode, the settings, the thresholds, the network, the alert receivers,
+    the KMS key, the boundary and the tags.
     """
+    if file:
+        if renew:
+            raise click.UsageError("--renew needs no FILE.")
+        _from_file(target, file, folder, confirmation, **chosen)
+        return
     from regrow.existing import installing
 
     options = installing.Options(**chosen)
@@ -77,3 +104,26 @@ def install(
         installing.write(target, options, folder, confirmation)
     else:
         installing.install(target, options, confirmation)
+
+
+def _from_file(
+    target: Target,
+    file: Path,
+    folder: Path | None,
+    confirmation: Confirmation,
+    *,
+    allow_downgrade: bool,
+    **options: object,
+) -> None:
+    from regrow.cluster.file.existing_spec import read_existing
+    from regrow.existing import from_file
+
+    for name, value in options.items():
+        if value not in (None, ()):
+            field = _FIELD_OF_OPTION.get(name, name)
+            raise click.UsageError(f"With FILE, write {field} there instead of the option.")
+    spec = read_existing(file)
+    if folder:
+        from_file.write(target, spec, folder, confirmation, allow_downgrade=allow_downgrade)
+    else:
+        from_file.install(target, spec, confirmation, allow_downgrade=allow_downgrade)

@@ -14,6 +14,7 @@ from botocore.exceptions import ClientError
 
 from functions.clients.autoscaling import AutoScalingClient
 from functions.domain.objects.printable import command_line
+from functions.domain.objects.resources import Group
 from functions.settings import FREQUENT_SNAPSHOTS, SAVE_JOURNALS, Settings
 from regrow.aws import names
 from regrow.aws.account_rules import AccountRules
@@ -173,10 +174,17 @@ class Deployer:
             checks.append(Change(Action.CHECK, "the functions' package", lambda _: self.package))
         return checks
 
-    def plan(self, before_functions: Iterable[Change] = (), *, checks_hooks: bool = True) -> Plan:
+    def plan(
+        self,
+        before_functions: Iterable[Change] = (),
+        *,
+        checks_hooks: bool = True,
+        future_groups: Sequence[Group] | None = None,
+    ) -> Plan:
         """Make all checks, and return the difference. This changes nothing in the account.
 
-        `before_functions` are further changes that need the functions' roles.
+        `before_functions` are further changes that need the functions' roles. `future_groups` are
+        the cluster's groups as they will be, if the caller changes them.
         """
         previous = self._previous
         previous.refuse_files()
@@ -213,7 +221,7 @@ class Deployer:
             # On an existing cluster, the command applies the rights with the user's kubeconfig.
             *(() if is_existing else self._role_changes()),
             *(() if is_existing else self._upkeep_changes(formation)),
-            *zone_rights_changes(previous.cluster, groups, self._session, tags),
+            *zone_rights_changes(previous.cluster, future_groups or groups, self._session, tags),
             *before_functions,
             *self._function_changes(),
             *extra_changes(previous),
@@ -428,7 +436,9 @@ class Deployer:
             if untold := unconfirmed_reason(topic_arn, sns, slack=bool(self.listeners.slack)):
                 yield f"Note: {untold}"
         elif self.listeners == AlertTargets():
-            in_file = "" if API_SERVER in self._settings else "in the cluster file, or "
-            yield f"{NO_RECEIVER} Name one {in_file}with --alarm-email ADDRESS or --slack URL"
+            yield (
+                f"{NO_RECEIVER} Name one in the cluster file, or with --alarm-email ADDRESS or "
+                "--slack URL"
+            )
         if not previous.functions:
             yield COST

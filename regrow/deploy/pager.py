@@ -30,11 +30,7 @@ def pager_changes(previous: PreviousDeployment, url: str) -> Iterator[Change]:
     if not url:
         return
     session, sns = previous.session, previous.session.client("sns")
-    topic = previous.outputs.get("TopicArn")
-    present = subscriptions(pager_topic(topic), sns) if topic else []
-    of_urls = {
-        one["SubscriptionArn"]: one["Endpoint"] for one in present if one["Protocol"] == "https"
-    }
+    of_urls = pager_urls(previous)
     others = [arn for arn, endpoint in of_urls.items() if endpoint != url]
     is_missing = url != NO_PAGER and url not in of_urls.values()
 
@@ -58,6 +54,15 @@ def pager_changes(previous: PreviousDeployment, url: str) -> Iterator[Change]:
         yield Change(Action.UPDATE if others else Action.CREATE, _SUBJECT, make, details)
     elif others:
         yield Change(Action.DELETE, _SUBJECT, make)
+
+
+def pager_urls(previous: PreviousDeployment) -> dict[str, str]:
+    """Return the URL of each confirmed subscription, by its ARN."""
+    topic = previous.outputs.get("TopicArn")
+    present = subscriptions(pager_topic(topic), previous.session.client("sns")) if topic else []
+    return {
+        one["SubscriptionArn"]: one["Endpoint"] for one in present if one["Protocol"] == "https"
+    }
 
 
 def subscriptions(topic_arn: str, sns: Any, *, also_pending: bool = False) -> list[dict[str, str]]:

@@ -81,6 +81,11 @@ def webhook_changes(previous: PreviousDeployment, url: str | None) -> Iterator[C
         yield Change(Action.CHECK, _SUBJECT, make, details)
 
 
+def has_webhook(previous: PreviousDeployment) -> bool:
+    found = previous.session.client("ssm").get_parameters(Names=[_record_of(previous.cluster)])
+    return bool(found["Parameters"] or previous.listeners.webhook)
+
+
 def _retain(previous: PreviousDeployment, url: str, say: Say) -> None:
     _record(previous, url)
     formation, name = previous.session.client("cloudformation"), names.stack(previous.cluster)

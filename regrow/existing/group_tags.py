@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections import defaultdict
 from collections.abc import Container, Iterable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from dataclasses import replace
@@ -355,6 +356,13 @@ def hook_deletions(group: Group, account: Account) -> Iterator[Change]:
         yield Change(Action.DELETE, f"hook {name} of {group.name}", delete)
 
 
+def launch_hook_deletions(group: Group, account: Account) -> Iterator[Change]:
+    autoscaling = account.client("autoscaling")
+    if LAUNCH_HOOK in _own_hooks(group, autoscaling):
+        delete = partial(_delete_hook, group, LAUNCH_HOOK, autoscaling)
+        yield Change(Action.DELETE, f"hook {LAUNCH_HOOK} of {group.name}", delete)
+
+
 def _delete_hook(group: Group, name: str, autoscaling: Any, _: Say) -> None:
     """New machines go into service first. AWS would abandon their launches with the hook."""
     client = AutoScalingClient(autoscaling)
@@ -364,16 +372,24 @@ def _delete_hook(group: Group, name: str, autoscaling: Any, _: Say) -> None:
     autoscaling.delete_lifecycle_hook(AutoScalingGroupName=group.name, LifecycleHookName=name)
 
 
-def other_hook_notes(group: Group, autoscaling: Any) -> Iterator[str]:
+def other_hook_notes(
+    groups: Iterable[Group], autoscaling: Any, except_for: Container[str] = ()
+) -> Iterator[str]:
     """Yield what each lifecycle hook of another tool costs when a host dies."""
-    for hook in AutoScalingClient(autoscaling).other_hooks(group.name):
+    owners = defaultdict(list)
+    for group in groups:
+        for hook in AutoScalingClient(autoscaling).other_hooks(group.name):
+            if hook.name not in except_for:
+                owners[hook].append(group.name)
+    for hook, names in owners.items():
         timeout = duration_text(timedelta(seconds=hook.heartbeat_timeout_s))
         effect = "a new machine enters service only when the hook ends"
         if hook.transition is Transition.TERMINATING:
             effect = "the instance keeps its volumes until the hook ends and it has shut down"
         yield (
-            f"{group.name} has another tool's lifecycle hook {hook.name} (timeout {timeout}). "
-            f"Regrow never completes it. It slows the replacement of a dead host, because {effect}."
+            f"{', '.join(names)} {'has' if len(names) == 1 else 'have'} another tool's lifecycle "
+            f"hook {hook.name} (timeout {timeout}). Regrow never completes it. It slows the "
+            f"replacement of a dead host, because {effect}."
         )
 
 

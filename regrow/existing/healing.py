@@ -81,11 +81,12 @@ from regrow.installation import Installation, Target
 from regrow.texts import history_text
 
 _ONLY_REPORTS = "report unhealthy machines (with --repair it also reboots and replaces them)"
-_MARKS_EVERYWHERE = (
+MARKS_EVERYWHERE = (
     "Regrow will probe the workers every 5 s, and mark the pods of a silent host as not Ready, in "
     "all groups that it heals. That costs about 3 USD a month. To end that: "
     f"regrow settings set {MARK_PODS} no"
 )
+WHOLE_CLUSTER = "Kubernetes cannot limit the permission to change Nodes and pods to one group."
 _SURVIVE_A_DEATH = 3
 
 
@@ -161,7 +162,7 @@ def _refuse_without_install(wishes: Wishes) -> None:
 
 
 @dataclass(frozen=True)
-class _Healing:
+class Healing:
     """What lets Regrow act on one group. `group` has the tags that it will have.
 
     The changes are made in the order of the fields, so that a failure at any call is safe:
@@ -179,22 +180,12 @@ class _Healing:
     options: Sequence[Change]
 
 
-def _healing(cluster: ConnectedCluster, group: Group, wishes: Wishes) -> _Healing:
+def _healing(cluster: ConnectedCluster, group: Group, wishes: Wishes) -> Healing:
     account = cluster.account
     is_control_plane = group.role is Role.CONTROL_PLANE
     holds = wishes.hold_launches or is_control_plane or HOLD_LAUNCHES_TAG in group.tags
     autoscaling = account.client("autoscaling")
-    hooks = {
-        name: list(hook_changes(group, name, autoscaling))
-        for name in (TERMINATE_HOOK, *([LAUNCH_HOOK] if holds else ()))
-    }
-    timeout = timedelta(seconds=HOOK_TIMEOUT_S)
-    new_hooks = [
-        Hook(group.name, name, HOOKS_OF_HEAL[name].transition, timeout)
-        for name in hooks
-        if hooks[name]
-    ]
-    reject_long_deadlines(cluster.name, cluster.previous.settings, account.session, new_hooks)
+    new_hooks = hook_additions(cluster, group, cluster.previous.settings, holds=holds)
     kept, is_healed = current_tags(group.tags), _is_healed(group, cluster)
     tags = tags_to_heal(repair=bool(wishes.repair), hold_launches=holds)
     if wishes.repair is None:
@@ -232,8 +223,27 @@ def _healing(cluster: ConnectedCluster, group: Group, wishes: Wishes) -> _Healin
     healed = replace(group, tags=kept | tags)
     if wishes.zones:
         healed = replace(healed, allows_zonal_shift=True, survives_zones=True)
-    hook_additions = [change for changes in hooks.values() for change in changes]
-    return _Healing(healed, preparations, start, hook_additions, options)
+    return Healing(healed, preparations, start, new_hooks, options)
+
+
+def hook_additions(
+    cluster: ConnectedCluster, group: Group, settings: Mapping[str, str], *, holds: bool
+) -> list[Change]:
+    """Return what adds the missing hooks. Raise DeploymentError if a deadline outlasts them."""
+    account = cluster.account
+    hooks = {
+        name: list(hook_changes(group, name, account.client("autoscaling")))
+        for name in (TERMINATE_HOOK, *([LAUNCH_HOOK] if holds else ()))
+    }
+    timeout = timedelta(seconds=HOOK_TIMEOUT_S)
+    new_hooks = [
+        Hook(group.name, name, HOOKS_OF_HEAL[name].transition, timeout)
+        for name in hooks
+        if hooks[name]
+    ]
+    if new_hooks:
+        reject_long_deadlines(cluster.name, settings, account.session, new_hooks)
+    return [change for changes in hooks.values() for change in changes]
 
 
 def _settings(cluster: ConnectedCluster) -> Settings:
@@ -244,7 +254,7 @@ def _is_healed(group: Group, cluster: ConnectedCluster) -> bool:
     return _settings(cluster).policy.heals(group, cluster.control_plane_groups)
 
 
-def _hooks_and_options(healings: Sequence[_Healing]) -> Iterator[Change]:
+def hooks_and_options(healings: Sequence[Healing]) -> Iterator[Change]:
     """Yield the changes that follow the start. All hooks come before the first option."""
     for healing, changes in (
         *((one, one.hooks) for one in healings),
@@ -258,7 +268,7 @@ def _hooks_and_options(healings: Sequence[_Healing]) -> Iterator[Change]:
         )
 
 
-def _rights_to_shift(cluster: ConnectedCluster, healings: Sequence[_Healing]) -> Iterator[Change]:
+def _rights_to_shift(cluster: ConnectedCluster, healings: Sequence[Healing]) -> Iterator[Change]:
     if any(healing.group.survives_zones for healing in healings):
         session = cluster.account.session
         present = AutoScalingClient(session.client("autoscaling")).groups(cluster.name)
@@ -294,25 +304,27 @@ def plan_to_heal(cluster: ConnectedCluster, wanted: Mapping[str, Wishes]) -> Pla
         *mode_changes(cluster, _mode_to_heal(cluster), mark_pods=mark_pods),
         *(change for healing in healings for change in healing.start),
         *(settings_changes(previous, protection) if of_control_planes else ()),
-        *_hooks_and_options(healings),
+        *hooks_and_options(healings),
     ]
     settings, _ = Settings.of_choices(previous.settings | ({MARK_PODS: "yes"} if mark_pods else {}))
-    summaries = _what_regrow_will_do([one.group for one in workers.values()], settings.policy)
+    summaries = what_regrow_will_do([one.group for one in workers.values()], settings.policy)
     notes = list(_notes_on_rights(cluster, workers))
     for name, healing in workers.items():
         notes += [limits(healing.group)] if wanted[name].zones and limits(healing.group) else ()
         notes += stage_notes(healing.group, {})
     if workers and settings.policy.marks_pods and (mark_pods or not healed_groups(cluster)):
-        notes.append(_MARKS_EVERYWHERE)
+        notes.append(MARKS_EVERYWHERE)
     if of_control_planes:
-        summaries.append(_what_it_will_do_for_control_planes(cluster, planes))
-        notes += _notes_on_control_planes(cluster)
-    for healing in healings:
-        notes += other_hook_notes(healing.group, cluster.account.client("autoscaling"))
+        summaries.append(
+            what_it_will_do_for_control_planes(cluster.name, planes, previous.settings)
+        )
+        notes += notes_on_control_planes(cluster)
+    groups = [healing.group for healing in healings]
+    notes += other_hook_notes(groups, cluster.account.client("autoscaling"))
     return Plan(changes, "\n".join(summaries), [*notes, *version_notes(cluster)])
 
 
-def _worker_healing(cluster: ConnectedCluster, name: str, wishes: Wishes) -> _Healing:
+def _worker_healing(cluster: ConnectedCluster, name: str, wishes: Wishes) -> Healing:
     group = cluster.installed_group(name)
     cluster.previous.refuse_files()
     healing = _healing(cluster, group, wishes)
@@ -321,9 +333,7 @@ def _worker_healing(cluster: ConnectedCluster, name: str, wishes: Wishes) -> _He
     return healing
 
 
-def _control_plane_healings(
-    cluster: ConnectedCluster, wanted: Collection[Wishes]
-) -> list[_Healing]:
+def _control_plane_healings(cluster: ConnectedCluster, wanted: Collection[Wishes]) -> list[Healing]:
     wishes, *others = wanted
     if others:
         raise click.UsageError("Regrow heals all control planes alike, because they share etcd.")
@@ -337,13 +347,12 @@ def _control_plane_healings(
     return [_healing(cluster, group, wishes) for group in cluster.control_plane_groups]
 
 
-def _what_it_will_do_for_control_planes(
-    cluster: ConnectedCluster, healings: Sequence[_Healing]
+def what_it_will_do_for_control_planes(
+    cluster: str, healings: Sequence[Healing], settings: Mapping[str, str]
 ) -> str:
-    chosen = cluster.previous.settings | {CONTROL_PLANES: Protection.HEAL.value}
-    policy = Settings.of_choices(chosen)[0].policy
+    policy = Settings.of_choices({**settings, CONTROL_PLANES: Protection.HEAL.value})[0].policy
     lines = [
-        f"From now on Regrow will, for all control planes of {cluster.name}:",
+        f"From now on Regrow will, for all control planes of {cluster}:",
         "remove the etcd member and the Node of a terminated machine, if the quorum allows it",
     ]
     if healings:
@@ -359,7 +368,7 @@ def _what_it_will_do_for_control_planes(
     return "\n  ".join(lines)
 
 
-def _notes_on_control_planes(cluster: ConnectedCluster) -> Iterator[str]:
+def notes_on_control_planes(cluster: ConnectedCluster) -> Iterator[str]:
     yield AS_ROOT
     yield from (f"Note: {one.text}. {one.fix}" for one in api_address_checks(cluster))
     if cluster.control_plane_groups:
@@ -390,7 +399,7 @@ def _repairs(group: Group, policy: Policy) -> list[str]:
     return lines
 
 
-def _what_regrow_will_do(groups: Sequence[Group], policy: Policy) -> list[str]:
+def what_regrow_will_do(groups: Sequence[Group], policy: Policy) -> list[str]:
     """Return one text for all worker groups that Regrow treats alike."""
     alike = defaultdict(list)
     for group in groups:
@@ -419,7 +428,7 @@ def _measures(group: Group, policy: Policy) -> Iterator[str]:
 
 def _notes_on_rights(cluster: ConnectedCluster, named: Collection[str]) -> Iterator[str]:
     if cluster.previous.mode is Mode.OBSERVE:
-        yield "Kubernetes cannot limit the permission to change Nodes and pods to one group."
+        yield WHOLE_CLUSTER
         tagged = (one.name for one in cluster.groups if Mode.BY_GROUP.acts_on(one))
         if others := [name for name in tagged if name not in named]:
             yield f"Regrow will also heal {', '.join(others)}, because of the tag {MODE_TAG}=heal."

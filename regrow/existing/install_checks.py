@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import sys
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Container, Iterator
 from ipaddress import ip_address
 from typing import Any
 from urllib.parse import urlsplit
@@ -25,10 +25,12 @@ from regrow.aws.way_out import endpoint_warnings, refuse_closed_subnets
 from regrow.basics.advice import follow_up
 from regrow.basics.errors import DeploymentError
 from regrow.basics.version import numbers_of
+from regrow.cluster.file.existing_spec import OUTSIDE_VPC
 from regrow.deploy.deploying import reject_ended_runtime
 from regrow.deploy.packaging.chalice_project import Network
 from regrow.deploy.previous import Origin, PreviousDeployment
 from regrow.errors import NotReadError, aws_errors
+from regrow.existing import termination_handler
 from regrow.existing.api_server import doubt_about_name
 from regrow.existing.aws_rights import denied_actions
 from regrow.existing.cluster import ConnectedCluster, ExistingCluster
@@ -41,13 +43,12 @@ from regrow.installation import Account
 _OLDEST_KUBERNETES = (1, 30)
 """Admission policies, which limit the functions, are stable since this version."""
 _SIGNS_OF_CODE = ("aws:cloudformation:stack-name", "terraform", "opentofu", "pulumi")
-OUTSIDE_VPC = "none"
-"""The value of `--subnet-ids` for functions outside of a VPC."""
-_TERMINATION_HANDLER = "aws-node-termination-handler"
-_OTHER_HEALERS = (_TERMINATION_HANDLER, "karpenter", "descheduler")
+_OTHER_HEALERS = (termination_handler.NAME, "karpenter", "descheduler")
 
 
-def checks(cluster: ConnectedCluster, api: Any, account: Account) -> Iterator[Check]:
+def checks(
+    cluster: ConnectedCluster, api: Any, account: Account, removed_hooks: Container[str] = ()
+) -> Iterator[Check]:
     """Check what can be checked before anything is changed.
 
     All checks run even if an earlier check fails, so that the user sees all problems at once.
@@ -57,7 +58,7 @@ def checks(cluster: ConnectedCluster, api: Any, account: Account) -> Iterator[Ch
     yield from _groups(cluster)
     autoscaling = account.client("autoscaling")
     yield from _empty_groups(cluster, autoscaling)
-    yield from _other_hooks(cluster, autoscaling)
+    yield from _other_hooks(cluster, autoscaling, removed_hooks)
     yield _rights(api)
     sts = account.client("sts")
     iam = account.client("iam")
@@ -195,11 +196,12 @@ def _python(session: Any, version: tuple[int, int]) -> Iterator[Check]:
         yield Check("fail", "the functions cannot use this version of Python", str(error))
 
 
-def _other_hooks(cluster: ExistingCluster, autoscaling: Any) -> Iterator[Check]:
+def _other_hooks(
+    cluster: ExistingCluster, autoscaling: Any, removed: Container[str] = ()
+) -> Iterator[Check]:
     """Note each lifecycle hook that is not Regrow's, because machines keep waiting for it."""
-    for group in cluster.groups:
-        for note in other_hook_notes(group, autoscaling):
-            yield Check("note", note)
+    for note in other_hook_notes(cluster.groups, autoscaling, removed):
+        yield Check("note", note)
 
 
 def _access(eks: EksCluster | None) -> Iterator[Check]:
@@ -323,7 +325,8 @@ def _other_healers(api: Any) -> Iterator[Check]:
     for healer in _OTHER_HEALERS:
         is_running = any(healer in name for name in names)
         if is_running:
-            text = f"{healer} runs here too. Both may evict the pods of a Node."
-            if healer == _TERMINATION_HANDLER:
+            text, fix = f"{healer} runs here too. Both may evict the pods of a Node.", ""
+            if healer == termination_handler.NAME:
                 text += " If it uses a lifecycle hook, that slows the replacement of a dead host."
-            yield Check("note", text)
+                fix = "To take over from it: regrow runbook docs/from-nth.md"
+            yield Check("note", text, fix)

@@ -6,7 +6,7 @@ can be run again, from any computer. All state is in the account and in the clus
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from functools import partial
 from pathlib import Path
@@ -14,6 +14,7 @@ from pathlib import Path
 import click
 from botocore.exceptions import ClientError
 
+from functions.domain.objects.resources import Group
 from functions.domain.policy.policy import Mode, Protection
 from functions.errors import FailureKind
 from functions.settings import Settings
@@ -28,6 +29,7 @@ from regrow.basics.advice import follow_up
 from regrow.basics.changes import Change, Plan
 from regrow.basics.progress import Progress
 from regrow.basics.version import own_version
+from regrow.cluster.file.existing_spec import OUTSIDE_VPC
 from regrow.deploy.alert_receivers import receiver_warning
 from regrow.deploy.backups import BackupChoices
 from regrow.deploy.deployer import Choices, Deployer
@@ -50,12 +52,13 @@ from regrow.existing.cluster_objects import (
 )
 from regrow.existing.connecting import connect_cluster
 from regrow.existing.group_tags import missing_tags, tag_changes
-from regrow.existing.install_checks import OUTSIDE_VPC, checks
+from regrow.existing.install_checks import checks
 from regrow.existing.network import network_of
 from regrow.existing.owners import tag_notes
 from regrow.existing.revoking import revocations
 from regrow.existing.stages import access_changes, rights_to_give, rights_to_take, settings_of
 from regrow.existing.stopping import healed_groups
+from regrow.existing.terraform import Variables
 from regrow.existing.tokens import accounts_of, new_tokens
 from regrow.existing.written import write_files
 from regrow.installation import Installation, Target, require_installation
@@ -89,7 +92,7 @@ class Options:
 
 
 def install(target: Target, options: Options, confirmation: Confirmation) -> None:
-    cluster = _connect(target, options)
+    cluster = connect(target, options.address)
     previous = cluster.previous
     previous.refuse_files()
     previous.refuse_downgrade(own_version(), allowed=options.allow_downgrade)
@@ -98,34 +101,54 @@ def install(target: Target, options: Options, confirmation: Confirmation) -> Non
     project = project_of(cluster.name, None)
     with single_deployment(project):
         choices = _choices(cluster, options)
-        key = SecretsKey(
-            previous,
-            options.kms_key,
-            is_new=not previous.functions,
-            stores_secrets=stores_secrets(previous, choices.settings or {}, choices.slack_webhook),
-            rules=options.rules.over(previous.stack),
-        )
+        settings = choices.settings or {}
+        key = key_of(cluster, options.kms_key, settings, choices.slack_webhook, options.rules)
         choices = replace(choices, secrets_key=key)
         deployer = Deployer(previous, choices, project, PROJECT, progress.say)
-        plan = _plan(cluster, deployer, key)
+        plan = _plan(cluster, plan_installation(cluster, deployer, key, settings))
         confirmation.about(target.account, cluster.place).approve(plan, "Install?")
         carry_out(plan, progress)
         deployer.verify()
-    if not plan.is_empty:
-        sweep_now(cluster)
-    installation = require_installation(cluster.account, cluster.name)
-    machines = _await_machines(installation, cluster)
-    progress.say(f"the function answers: {machines} machines seen")
     only_observes = previous.mode is Mode.OBSERVE and previous.protection is Protection.OFF
     does = "observes" if only_observes else "is up to date in"
     first_group = cluster.groups[0].name
-    click.echo(
-        f"\nRegrow {does} {cluster.name}.\n"
+    result = (
+        f"Regrow {does} {cluster.name}.\n"
         f"  To see what it sees now:         {follow_up('regrow', 'status')}\n"
         f"  To see what it would have done:  {follow_up('regrow', 'history')}\n"
         f"  To let it act on one group:      {follow_up('regrow', 'heal', first_group)}\n"
         f"  To remove everything:            {follow_up('regrow', 'uninstall')}"
     )
+    finish(cluster, plan, key, progress, result)
+
+
+def key_of(
+    cluster: ConnectedCluster,
+    choice: str | None,
+    settings: Mapping[str, str],
+    slack_webhook: str | None,
+    rules: AccountRules,
+) -> SecretsKey:
+    previous = cluster.previous
+    return SecretsKey(
+        previous,
+        choice,
+        is_new=not previous.functions,
+        stores_secrets=stores_secrets(previous, settings, slack_webhook),
+        rules=rules.over(previous.stack),
+    )
+
+
+def finish(
+    cluster: ConnectedCluster, plan: Plan, key: SecretsKey, progress: Progress, result: str
+) -> None:
+    """Check that the functions work after this plan. Then print the result, and any warnings."""
+    if not plan.is_empty:
+        sweep_now(cluster)
+    installation = require_installation(cluster.account, cluster.name)
+    machines = _await_machines(installation, cluster)
+    progress.say(f"the function answers: {machines} machines seen")
+    click.echo(f"\n{result}")
     if warning := receiver_warning(installation):
         click.echo(f"\n{warning}", err=True)
     workers = [group.members[0].id for group in cluster.groups if group.members]
@@ -135,17 +158,39 @@ def install(target: Target, options: Options, confirmation: Confirmation) -> Non
         click.echo(f"\nWarning: {found.text}", err=True)
 
 
-def _plan(cluster: ConnectedCluster, deployer: Deployer, key: SecretsKey) -> Plan:
-    """Return all that `install` changes: key, rights, tokens, stacks, functions and tags."""
-    heals = cluster.previous.mode is not Mode.OBSERVE
-    deployment = deployer.plan(before_functions=access_changes(cluster, heals=heals))
-    marks = Settings.of_choices(cluster.previous.settings)[0].policy.marks_pods
+@dataclass(frozen=True)
+class Installing:
+    """The parts of a plan. The `checks` must precede every change."""
+
+    checks: Sequence[Change]
+    changes: Sequence[Change]
+    notes: Sequence[str]
+
+
+def plan_installation(
+    cluster: ConnectedCluster,
+    deployer: Deployer,
+    key: SecretsKey,
+    settings: Mapping[str, str],
+    *,
+    before_functions: Iterable[Change] = (),
+    groups: Sequence[Group] | None = None,
+) -> Installing:
+    """Return the changes of key, rights, tokens, stacks, functions and tags for these settings.
+
+    `groups` are the cluster's groups as they will be, if the caller changes them.
+    """
+    policy = Settings.of_choices(settings)[0].policy
+    heals, marks = policy.mode is not Mode.OBSERVE, policy.marks_pods
+    access = access_changes(cluster, heals=heals)
+    deployment = deployer.plan([*access, *before_functions], future_groups=groups)
     objects = objects_of(cluster, heals=heals, joins=cluster.admits_machines, marks=marks)
+    permissions = [*deployer.checks(), *role_checks(cluster, objects)]
     changes = [
-        *deployer.checks(),
-        *role_checks(cluster, objects),
         *key.changes(),
-        *rights_to_give(cluster, heals=heals, joins=cluster.admits_machines, replaces_code=True),
+        *rights_to_give(
+            cluster, heals=heals, joins=cluster.admits_machines, marks=marks, replaces_code=True
+        ),
         *replacements(key, partial(new_tokens, cluster)),
         *deployment.changes,
         *_revocations(cluster, key),
@@ -154,13 +199,17 @@ def _plan(cluster: ConnectedCluster, deployer: Deployer, key: SecretsKey) -> Pla
     ]
     for group in cluster.groups:
         changes += tag_changes(group, missing_tags(group, cluster.name), cluster.account)
+    return Installing(permissions, changes, [*_network_notes(cluster), *deployment.notes])
+
+
+def _plan(cluster: ConnectedCluster, parts: Installing) -> Plan:
     summary = (
         "Regrow will observe. It reads and reports. It cannot change your cluster or your machines."
     )
-    if heals:
+    if cluster.previous.mode is not Mode.OBSERVE:
         healed = ", ".join(sorted(healed_groups(cluster))) or "no group"
         summary = f"Regrow will be updated. It goes on healing {healed}."
-    notes = [*_network_notes(cluster), *deployment.notes]
+    notes = list(parts.notes)
     for group in cluster.groups:
         notes += tag_notes(group, missing_tags(group, cluster.name))
     if cluster.previous.protection is not Protection.OFF:
@@ -172,7 +221,7 @@ def _plan(cluster: ConnectedCluster, deployer: Deployer, key: SecretsKey) -> Pla
         )
         protect = follow_up("regrow", "protect")
         notes.append(f"To update the control planes' programs too: {protect}")
-    return Plan(changes, summary, notes)
+    return Plan([*parts.checks, *parts.changes], summary, notes)
 
 
 def _choices(cluster: ConnectedCluster, options: Options) -> Choices:
@@ -201,10 +250,7 @@ def _choices(cluster: ConnectedCluster, options: Options) -> Choices:
 
 def _revocations(cluster: ConnectedCluster, key: SecretsKey) -> list[Change]:
     """Return what ends the life of readable tokens, once the functions work with new ones."""
-
-    def test() -> None:
-        _await_machines(require_installation(cluster.account, cluster.name), cluster)
-
+    test = partial(await_machines, cluster)
     return [*revocations(cluster, key, test), *history_changes(key)]
 
 
@@ -233,12 +279,23 @@ def write(target: Target, options: Options, folder: Path, confirmation: Confirma
             "With --write, your own tool sets the boundary, the path and the tags: give the stack "
             "the parameters PermissionsBoundary and RolePath, and its tags."
         )
-    cluster = _connect(target, options)
+    cluster = connect(target, options.address)
     cluster.previous.refuse_downgrade(own_version(), allowed=options.allow_downgrade)
     cluster = _checked(cluster, options)
+    write_for_tools(cluster, folder, confirmation, options.kms_key, email=options.alarm_email or "")
+
+
+def write_for_tools(
+    cluster: ConnectedCluster,
+    folder: Path,
+    confirmation: Confirmation,
+    kms_key: str | None,
+    variables: Variables | None = None,
+    email: str = "",
+) -> None:
     plan = f"This writes files into {folder}. It changes nothing in the account or in the cluster."
-    confirmation.about(target.account, cluster.place).show(plan)
-    write_files(cluster, target.account, folder, options.alarm_email or "", options.kms_key)
+    confirmation.about(cluster.account, cluster.place).show(plan)
+    write_files(cluster, cluster.account, folder, email, kms_key, variables)
     click.echo(f"Nothing was installed. {folder / 'README.md'} says how to use the files.")
 
 
@@ -246,7 +303,7 @@ def renew(target: Target, options: Options, confirmation: Confirmation) -> None:
     _refuse_options_of_backups(options)
     if options.kms_key:
         raise click.UsageError("Leave out --renew, because --kms-key replaces the tokens anyway.")
-    cluster = _connect(target, options)
+    cluster = connect(target, options.address)
     if cluster.api.eks:
         raise click.UsageError("On EKS, the functions need no tokens.")
     previous = cluster.previous
@@ -285,9 +342,9 @@ def sweep_now(cluster: ConnectedCluster) -> None:
         click.echo(f"Warning: the next sweep starts only within a minute: {error}", err=True)
 
 
-def _connect(target: Target, options: Options) -> ConnectedCluster:
+def connect(target: Target, address: str | None) -> ConnectedCluster:
     """Refuse functions of `regrow deploy`. They log in with certificates and heal all groups."""
-    cluster = connect_cluster(target, address=options.address)
+    cluster = connect_cluster(target, address=address)
     refuse_users_own_way(cluster.api, target.account)
     if cluster.previous.origin is Origin.DEPLOY:
         deploy = follow_up("regrow", "deploy", "--cluster", cluster.name)
@@ -303,14 +360,22 @@ def _checked(cluster: ConnectedCluster, options: Options) -> ConnectedCluster:
 
 
 def _network(cluster: ConnectedCluster, options: Options) -> Network:
-    """The user's options come first. Without them, installed functions stay where they are."""
     if options.subnet_ids == OUTSIDE_VPC:
         return Network()
     if options.subnet_ids or options.security_group_ids:
         return Network.of_options(options.subnet_ids, options.security_group_ids)
+    return usual_network(cluster)
+
+
+def usual_network(cluster: ConnectedCluster) -> Network:
+    """Installed functions stay where they are, and new ones run where the workers do."""
     if "remediate" in cluster.previous.functions and not cluster.previous.is_wiped:
         return cluster.previous.network
     return network_of(cluster.groups, cluster.api.eks, cluster.account.client("ec2"))
+
+
+def await_machines(cluster: ConnectedCluster) -> None:
+    _await_machines(require_installation(cluster.account, cluster.name), cluster)
 
 
 def _await_machines(installation: Installation, cluster: ExistingCluster) -> int:

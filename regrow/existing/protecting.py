@@ -8,6 +8,7 @@ first after the bucket, and removed last. So it shows that a command may have le
 from __future__ import annotations
 
 from collections.abc import Iterable, Iterator, Mapping, Sequence
+from dataclasses import dataclass, replace
 from functools import partial
 
 import click
@@ -85,11 +86,8 @@ def protect(
     refuse_other_kinds(cluster)
     _refuse_other_installations(cluster)
     _refuse_other_versions(cluster)
-    profiles = profiles_of(cluster)
-    roles = roles_of(set().union(*profiles.values()), cluster.name, cluster.account.client("iam"))
-    require_checks(f"the control planes of {cluster.name}", checks(cluster, profiles, roles))
-    asks = confirmation.asks_at_terminal
-    plan = _plan(cluster, roles, choices, rehearse=rehearse, asks=asks)
+    require_fit(cluster)
+    plan = _plan(cluster, choices, rehearse=rehearse, asks=confirmation.asks_at_terminal)
     confirmation.about(target.account, cluster.place).approve(plan)
     carry_out(plan)
     if not plan.is_empty:
@@ -111,43 +109,85 @@ def protect(
     click.echo("\n  ".join(lines))
 
 
+def require_fit(cluster: ConnectedCluster) -> None:
+    """Show the checks of the control planes, and raise an error if one fails."""
+    profiles = profiles_of(cluster)
+    found = checks(cluster, profiles, _roles(cluster))
+    require_checks(f"the control planes of {cluster.name}", found)
+
+
+def _roles(cluster: ConnectedCluster) -> Mapping[str, MachineRole]:
+    profiles = set[str]().union(*profiles_of(cluster).values())
+    return roles_of(profiles, cluster.name, cluster.account.client("iam"))
+
+
+@dataclass(frozen=True)
+class Protecting:
+    """The parts of a plan, in their order. The functions get their rights before the `tags`.
+
+    `equipment` has the bucket, the documents, the programs and the machines' permissions.
+    """
+
+    checks: Sequence[Change]
+    equipment: Sequence[Change]
+    tags: Sequence[Change]
+    settings: Mapping[str, str | None]
+    summary: str
+    notes: Sequence[str]
+
+
 def _plan(
-    cluster: ConnectedCluster,
-    roles: Mapping[str, MachineRole],
-    choices: BackupChoices,
-    *,
-    rehearse: bool | None,
-    asks: bool,
+    cluster: ConnectedCluster, choices: BackupChoices, *, rehearse: bool | None, asks: bool
 ) -> Plan:
+    previous = cluster.previous
+    stage = Protection.SAVE if previous.protection is Protection.OFF else previous.protection
+    chosen = {CONTROL_PLANES: stage.value}
+    if rehearse is not None:
+        chosen[REHEARSE] = "yes" if rehearse else "no"
+    parts = plan_protection(cluster, previous.settings | chosen, choices, AccountRules(), asks=asks)
+    changes = [
+        *parts.checks,
+        *parts.equipment,
+        *rights_changes(previous, PROTECTS, chosen),
+        *parts.tags,
+        *settings_changes(previous, {**chosen, **parts.settings}),
+    ]
+    notes = list(parts.notes)
+    if stage is Protection.HEAL and any(map(_is_untagged, cluster.control_plane_groups)):
+        heal = follow_up("regrow", "heal", ALL)
+        notes.append(f"Regrow heals no control plane until it heals the new group too: {heal}")
+    return Plan(changes, parts.summary, notes)
+
+
+def plan_protection(
+    cluster: ConnectedCluster,
+    wanted: Mapping[str, str],
+    choices: BackupChoices,
+    rules: AccountRules,
+    *,
+    asks: bool,
+) -> Protecting:
+    """`wanted` are the settings that the functions will have, without those that this adds."""
     name, account, previous = cluster.name, cluster.account, cluster.previous
     is_new = previous.protection is Protection.OFF
-    stage = Protection.SAVE if is_new else previous.protection
-    backups = Backups(
-        previous, previous.settings | {CONTROL_PLANES: stage.value}, choices, creates=True
-    )
-    bucket = list(backups.bucket_changes(AccountRules().over(previous.stack).tags))
+    roles, tags = _roles(cluster), rules.over(previous.stack).tags
+    backups = Backups(previous, wanted, choices, creates=True)
+    bucket = list(backups.bucket_changes(tags))
     documents = control_planes_template(name, back_up_authorities=backups.saves_authorities)
-    parameters = {"ClusterName": name, STAGE: stage.value}
-    policy = list(_stack_changes(cluster, _STACK, documents, parameters))
-    programs = list(_stack_changes(cluster, "programs", programs_template(name), {}))
+    parameters = {"ClusterName": name, STAGE: wanted[CONTROL_PLANES]}
+    policy = list(_stack_changes(cluster, _STACK, documents, parameters, tags))
+    programs = list(_stack_changes(cluster, "programs", programs_template(name), {}, tags))
     machines = running(cluster.control_plane_instances)
-    settings = {one: backups.settings.get(one) for one in (CONTROL_PLANES, *OF_AUTHORITIES)}
-    if rehearse is not None:
-        settings[REHEARSE] = "yes" if rehearse else "no"
-    chosen = {name: value for name, value in (previous.settings | settings).items() if value}
-    rehearses = Settings.of_choices(chosen)[0].policy.rehearses
+    settings = {one: backups.settings.get(one) for one in OF_AUTHORITIES}
+    rehearses = Settings.of_choices(backups.settings)[0].policy.rehearses
     refused: list[str] = []
     settings |= for_protected(previous, roles, cluster.ready, refused.append)
-    changes = [
-        *permission_checks(backups.needs(), account),
+    equipment = [
         # In an update, the policy comes first, as in `Backups.changes`.
         *(bucket + policy if is_new else policy + bucket),
         *programs,
         *attachments(roles.values(), account.client("iam")),
         delivery(name, machines, account.client("ssm"), is_new=is_new or bool(programs), asks=asks),
-        *rights_changes(previous, PROTECTS, {CONTROL_PLANES: stage.value}),
-        *_tag_changes(cluster),
-        *settings_changes(previous, settings),
     ]
     lines = [
         f"From now on Regrow will, on the control planes of {name}:",
@@ -163,18 +203,20 @@ def _plan(
     notes += [*refused, *backups.notes()]
     if is_new and cluster.control_plane_groups:
         notes.append(in_code("set the tags"))
-    if stage is Protection.HEAL and any(map(_is_untagged, cluster.control_plane_groups)):
-        heal = follow_up("regrow", "heal", ALL)
-        notes.append(f"Regrow heals no control plane until it heals the new group too: {heal}")
-    return Plan(changes, "\n  ".join(lines), notes)
+    permissions = list(permission_checks(backups.needs(), account))
+    tagging = list(_tag_changes(cluster))
+    return Protecting(permissions, equipment, tagging, settings, "\n  ".join(lines), notes)
 
 
 def _stack_changes(
-    cluster: ConnectedCluster, part: str, template: str | None, parameters: Mapping[str, str]
+    cluster: ConnectedCluster,
+    part: str,
+    template: str | None,
+    parameters: Mapping[str, str],
+    tags: Mapping[str, str],
 ) -> Iterator[Change]:
     formation = cluster.account.client("cloudformation")
     name = names.stack(cluster.name, part)
-    tags = AccountRules().over(cluster.previous.stack).tags
     return stack_changes(
         name, standing(name, formation), template, parameters, formation, tags, cluster.account
     )
@@ -183,7 +225,8 @@ def _stack_changes(
 def document_changes(cluster: ConnectedCluster, stage: Protection) -> Iterator[Change]:
     """Yield what lets the documents accept the actions of this stage. The programs stay."""
     if _has_documents(cluster):
-        yield from _stack_changes(cluster, _STACK, None, {STAGE: stage.value})
+        tags = AccountRules().over(cluster.previous.stack).tags
+        yield from _stack_changes(cluster, _STACK, None, {STAGE: stage.value}, tags)
 
 
 def _has_documents(cluster: ConnectedCluster) -> bool:
@@ -194,12 +237,21 @@ def _has_documents(cluster: ConnectedCluster) -> bool:
 def _tag_changes(cluster: ConnectedCluster) -> Iterator[Change]:
     tags = tags_of(cluster.name, Role.CONTROL_PLANE)
     for group in cluster.control_plane_groups:
-        mode = {MODE_TAG: Mode.OBSERVE.value} if _is_untagged(group) else {}
-        yield from tag_changes(group, tags | mode, cluster.account)
+        yield from tag_changes(group, _tags_to_protect(group), cluster.account)
     of_instances = {key: tags[key] for key in (CLUSTER_TAG, ROLE_TAG)}
     yield from standalone_tag_changes(
         cluster.control_plane_instances, of_instances, cluster.account
     )
+
+
+def _tags_to_protect(group: Group) -> dict[str, str]:
+    mode = {MODE_TAG: Mode.OBSERVE.value} if _is_untagged(group) else {}
+    return tags_of(group.cluster, Role.CONTROL_PLANE) | mode
+
+
+def as_protected(group: Group) -> Group:
+    """Return a group of control planes as it is after `protect`."""
+    return replace(group, role=Role.CONTROL_PLANE, tags={**group.tags, **_tags_to_protect(group)})
 
 
 def _is_untagged(group: Group) -> bool:
@@ -219,13 +271,10 @@ def undo(target: Target, confirmation: Confirmation) -> None:
         observe = follow_up("regrow", "observe", ALL)
         raise UserMustActError(f"Regrow heals the control planes. Run first: {observe}")
     instances = cluster.control_plane_instances
-    unset = dict.fromkeys((CONTROL_PLANES, *OF_AUTHORITIES, REHEARSE, CONTROL_PLANE_PROFILES))
     changes = [
-        *settings_changes(previous, unset),
-        # The tags go at once. Otherwise the functions would send alerts that they cannot ask etcd.
-        *_tag_removals(groups, instances, account),
+        *setting_and_tag_removals(cluster, CONTROL_PLANE_PROFILES),
         *(rights_changes(previous, PROTECTS, {}) if PROTECTS in previous.parameters else ()),
-        *_stack_removals(cluster.name, instances, account),
+        *stack_removals(cluster.name, instances, account),
     ]
     backups = kept_backups(cluster.name, account)
     summary = "Regrow will take no more snapshots, and loses its permission to run commands there."
@@ -233,6 +282,14 @@ def undo(target: Target, confirmation: Confirmation) -> None:
     confirmation.about(account, cluster.place).approve(plan)
     carry_out(plan)
     click.echo("\n".join([f"Regrow leaves the control planes of {cluster.name} alone.", *backups]))
+
+
+def setting_and_tag_removals(cluster: ConnectedCluster, *more_settings: str) -> Iterator[Change]:
+    unset = dict.fromkeys((CONTROL_PLANES, *OF_AUTHORITIES, REHEARSE, *more_settings))
+    yield from settings_changes(cluster.previous, unset)
+    # The tags go at once. Otherwise the functions would send alerts that they cannot ask etcd.
+    groups, instances = cluster.control_plane_groups, cluster.control_plane_instances
+    yield from _tag_removals(groups, instances, cluster.account)
 
 
 def protection_removals(
@@ -243,7 +300,7 @@ def protection_removals(
     The tags stay until the files are gone, because only they name the machines without Kubernetes.
     """
     left = [one for one in instances if one.state is not InstanceState.TERMINATED]
-    removals = list(_stack_removals(cluster, left, account))
+    removals = list(stack_removals(cluster, left, account))
     if removals or protected_groups(groups):
         yield from removals[:-1]
         yield from _tag_removals(groups, left, account)
@@ -259,7 +316,7 @@ def _tag_removals(
     yield from standalone_tag_removals(instances, account)
 
 
-def _stack_removals(
+def stack_removals(
     cluster: str, instances: Sequence[Instance], account: Account
 ) -> Iterator[Change]:
     """Yield what removes the documents, the files on the machines and the policy.
@@ -349,6 +406,10 @@ def _refuse_other_installations(cluster: ConnectedCluster) -> None:
     if "remediate" not in cluster.previous.functions:
         install = follow_up("regrow", "install")
         raise UserMustActError(f"Regrow is not installed for {cluster.name}. Run first: {install}")
+    refuse_other_owners(cluster)
+
+
+def refuse_other_owners(cluster: ConnectedCluster) -> None:
     of_groups = [group.tags for group in cluster.control_plane_groups]
     for tags in (*of_groups, *(one.tags for one in cluster.control_plane_instances)):
         if (owner := tags.get(CLUSTER_TAG, cluster.name)) != cluster.name:

@@ -39,7 +39,9 @@ def mode_changes(
         return
     # Access entries come first, because they need the longest to take effect.
     yield from access_changes(cluster, heals=True)
-    yield from rights_to_give(cluster, heals=True, joins=cluster.admits_machines, marks=mark_pods)
+    yield from rights_to_give(
+        cluster, heals=True, joins=cluster.admits_machines, marks=mark_pods or None
+    )
     marking = {MARK_PODS: "yes"} if mark_pods else {}
     yield from settings_changes(cluster.previous, {MODE: mode.value} | marking)
 
@@ -49,7 +51,7 @@ def rights_to_give(
     *,
     heals: bool,
     joins: bool,
-    marks: bool = False,
+    marks: bool | None = None,
     replaces_code: bool = False,
 ) -> Iterator[Change]:
     """Yield the changes of objects and tokens.
@@ -57,7 +59,8 @@ def rights_to_give(
     If the functions are newer than this command, their objects stay, because they may need more.
     """
     keeps = not replaces_code and is_older(own_version(), than=cluster.previous.version)
-    marks |= Settings.of_choices(cluster.previous.settings)[0].policy.marks_pods
+    if marks is None:
+        marks = Settings.of_choices(cluster.previous.settings)[0].policy.marks_pods
     objects = objects_of(cluster, heals=heals, joins=joins, marks=marks)
     for change in object_changes(cluster, objects):
         if change.action is Action.CREATE or not keeps:

@@ -9,10 +9,27 @@ from typing import TYPE_CHECKING
 
 import click
 
-from regrow.installation import Account
+from regrow.installation import Account, Target
 
 if TYPE_CHECKING:
-    from regrow.cluster.create.previewing import Preview
+    from regrow.basics.changes import Plan
+    from regrow.cluster.create.previewing import Entry, Preview
+
+
+def existing_plan(
+    account: Account, file: Path, context: str | None, *, checks: bool
+) -> tuple[str, Plan] | None:
+    """Return the name and the plan of an existing cluster, or None for a file of `create`."""
+    from regrow.cluster.file.existing_spec import is_existing, read_existing
+
+    if not is_existing(file):
+        if context:
+            raise click.UsageError("--context is only for the file of an existing cluster.")
+        return None
+    from regrow.existing.from_file import preview
+
+    spec = read_existing(file)
+    return spec.name, preview(Target(account, None, "table", context), spec, checks=checks)
 
 
 def preview_of(account: Account, file: Path, *, new_image: bool = False) -> Preview:
@@ -24,11 +41,10 @@ def preview_of(account: Account, file: Path, *, new_image: bool = False) -> Prev
     return Preview(with_new_image(spec) if new_image else spec, account.regional_session())
 
 
-def show_entries(preview: Preview, output: str) -> bool:
-    """Show what `create` would change. Return whether it would change anything."""
+def show_entries(entries: list[Entry], output: str) -> bool:
+    """Show what a file would change. Return whether it would change anything."""
     from regrow.cluster.create.previewing import as_text
 
-    entries = preview.entries()
     show_result(list(map(asdict, entries)), as_text(entries), output)
     return any(entry.action != "keep" for entry in entries)
 

@@ -120,6 +120,8 @@ SECTIONS = (
 """Sections at the top level, beside the fields of CLUSTER_FIELDS."""
 RESTORE_FIELDS = {"restore": "REGROW_RESTORE", "back_up_authorities": "REGROW_AUTHORITIES_KEY"}
 """Fields at the top level that become these settings."""
+EXISTING = "existing"
+"""Only the file of an existing cluster has this field. `existing_spec.py` reads such a file."""
 
 Parsed = TypeVar("Parsed")
 Table = Mapping[str, Any]
@@ -208,24 +210,24 @@ def read_spec(file: Path, deployed: Deployed | None = None) -> ClusterSpec:
     With `deployed`, an existing cluster may keep a `pod_cidr` that a new one would not get.
     Raises DeploymentError that names every invalid field and what its value must be.
     """
-    return _read(file, lambda content: parse_spec(content, deployed, file.parent))
+    return read_file(file, lambda content: parse_spec(content, deployed, file.parent))
 
 
 def read_name(file: Path) -> str:
     """Read only the cluster's name, so that no other field can stand in the way of a removal."""
-
-    def name_in(content: Table) -> str:
-        if "name" not in content:
-            raise DeploymentError("name is missing")
-        name = _text(content["name"])
-        if wrong := wrong_with(name, parameters(CLUSTER)["ClusterName"]):
-            raise DeploymentError(f"name is {quoted(content['name'])}; it must be {wrong}")
-        return name
-
-    return _read(file, name_in)
+    return read_file(file, name_in)
 
 
-def _read(file: Path, parse: Callable[[Table], Parsed]) -> Parsed:
+def name_in(content: Table) -> str:
+    if "name" not in content:
+        raise DeploymentError("name is missing")
+    name = _text(content["name"])
+    if wrong := wrong_with(name, parameters(CLUSTER)["ClusterName"]):
+        raise DeploymentError(f"name is {quoted(content['name'])}; it must be {wrong}")
+    return name
+
+
+def read_file(file: Path, parse: Callable[[Table], Parsed]) -> Parsed:
     name = printable(str(file))
     try:
         content = read_toml(file)
@@ -248,7 +250,12 @@ def parse_spec(
     in `checking`. Receivers of alerts may be read from environment variables. The paths of
     manifests begin at `folder`.
     """
-    read = _Reader(folder)
+    if EXISTING in content:
+        raise DeploymentError(
+            f"the field {EXISTING} says that Regrow has not created this cluster; apply the file "
+            "with `regrow install FILE`"
+        )
+    read = Reader(folder)
     top = _without(content, *SECTIONS, *RESTORE_FIELDS, "kubernetes", "kms_key", READERS_FIELD)
     cluster = read.section("", top, CLUSTER, CLUSTER_FIELDS)
     if "name" not in content:
@@ -321,7 +328,7 @@ def parse_spec(
 
 
 @dataclass(frozen=True)
-class _Reader:
+class Reader:
     """Reads fields. It collects wrong values, each with what the value must be.
 
     A method adds its messages to `wrong` and goes on, so that the user sees all mistakes at once.
@@ -352,7 +359,7 @@ class _Reader:
     def assignments(self, path: str, given: object) -> list[str]:
         """Return `NAME=VALUE` for each field of a table. The first `=` ends the name."""
         table = self.table(path, given)
-        for name, _ in _with_whole_keys(table):
+        for name, _ in with_whole_keys(table):
             if "=" in name:
                 self.wrong.append(f"{path} has the key {quoted(name)}; a key must not have '='")
         return _assignments(table)
@@ -382,7 +389,7 @@ class _Reader:
             others = (*others, "conditions")
         if options and "conditions" in table:
             at = f"{path}.conditions"
-            rules = dict(_with_whole_keys(self.table(at, table["conditions"])))
+            rules = dict(with_whole_keys(self.table(at, table["conditions"])))
             self.conditions[path] = read_conditions(at, rules, self.wrong)
         for name, value in _spread(_without(table, *options, *others), fields).items():
             field_path = f"{path}.{excerpt(name)}".removeprefix(".")
@@ -436,7 +443,7 @@ class _Reader:
 
         All other fields of that table describe a new network, so they are wrong beside `subnets`.
         """
-        given = _as_list(network.get("subnets", []))
+        given = as_list(network.get("subnets", []))
         if not _is_list_of_texts(given):
             self.wrong.append(
                 f"network.subnets is {quoted(given)}; it must be a list of subnet ids"
@@ -705,19 +712,19 @@ def _is_list_of_texts(value: object) -> bool:
 
 def _assignments(table: Table) -> list[str]:
     """Return `NAME=VALUE` for each field, with the value in the form that `_text` returns."""
-    return [f"{name}={_text(value)}" for name, value in _with_whole_keys(table)]
+    return [f"{name}={_text(value)}" for name, value in with_whole_keys(table)]
 
 
-def _with_whole_keys(table: Table, prefix: str = "") -> Iterator[tuple[str, object]]:
+def with_whole_keys(table: Table, prefix: str = "") -> Iterator[tuple[str, object]]:
     """TOML reads `acme.team = "web"` as a table in a table. Yield it as one key with its value."""
     for name, value in table.items():
         if isinstance(value, dict) and value:
-            yield from _with_whole_keys(value, f"{prefix}{name}.")
+            yield from with_whole_keys(value, f"{prefix}{name}.")
         else:
             yield prefix + name, value
 
 
-def _as_list(value: Any) -> Any:
+def as_list(value: Any) -> Any:
     """Read one text as a list, with commas between its entries as on the command line."""
     if isinstance(value, str) and value.strip():
         return [entry.strip() for entry in value.split(",")]
@@ -729,7 +736,7 @@ def _spread(given: Table, fields: Mapping[str, str]) -> dict[str, Any]:
 
     For example, `{"instance_types": ["m5.large"]}` becomes `{"instance_types[0]": "m5.large"}`.
     """
-    types = _as_list(given.get("instance_types", []))
+    types = as_list(given.get("instance_types", []))
     if types and "instance_types[0]" not in fields:
         return dict(given)
     spread = _without(given, "instance_types")
