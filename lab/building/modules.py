@@ -9,7 +9,7 @@
 - `authenticator`: aws-iam-authenticator, with which an API server of EKS identifies the caller.
   Only a test needs it.
 - `cloud_controller`: AWS's cloud controller, to compare Regrow with it. Only a benchmark needs it.
-- `termination_handler`: aws-node-termination-handler, for the same purpose.
+- `termination_handler`: aws-node-termination-handler, for that benchmark and the drill `from-nth`.
 - `vsphere`: govmomi's simulator of vCenter, for the drill `vsphere`.
 
 go.mod pins the versions of all modules, and go.sum their checksums. The cache keeps the programs

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from functools import partial
 
+from lab.drills.existing_clusters.from_nth import move_from_the_handler
 from lab.drills.existing_clusters.install import ExistingKind, heal_and_remove, reuse_the_address
 from lab.drills.existing_clusters.observe import observe_only
 from lab.drills.existing_clusters.own_certificates import renew_when_allowed
@@ -49,6 +50,12 @@ KINDS = {
             "Regrow is installed on such a cluster, heals a group, and is removed",
             "pods run elsewhere, the successor joins by its own script, and only logs are left",
             heal_and_remove,
+        ),
+        ExistingKind(
+            "from-nth",
+            "ten groups move from the Node Termination Handler to Regrow, and scale in meanwhile",
+            "four commands are enough, each scale-in is drained, and only Regrow's hooks are left",
+            move_from_the_handler,
         ),
         ExistingKind(
             "same-address",

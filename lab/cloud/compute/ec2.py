@@ -355,6 +355,9 @@ class MachinesBackend(EC2Backend):
 
     def all_reservations(self, filters: Any = None) -> list[Reservation]:
         """Return the reservations. The lock hides an instance until it has all its tags."""
+        # moto lacks this filter, and a local machine has only its primary address.
+        known = {"network-interface.addresses.private-ip-address": "private-ip-address"}
+        filters = filters and {known.get(name, name): values for name, values in filters.items()}
         with self.lock:
             found = super().all_reservations(filters)
         if described_as_of_s.get() is None:

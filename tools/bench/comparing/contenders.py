@@ -18,10 +18,10 @@ from lab.cluster import Cluster, create_again, wait_for
 from lab.drills.drains.spot_storm import PODS_EACH, SPOT, recorded
 from lab.drills.helpers.actions import all_rules
 from lab.drills.helpers.many_nodes import NAMESPACE, Crowd, crowd
+from lab.drills.helpers.termination_handler import termination_handler
 from lab.paths import CHECKOUT
 from lab.progress import Progress
 from tools.bench.comparing.rows import Contender
-from tools.bench.comparing.termination_handler import termination_handler
 
 _PURGES_EVERY_S = 61.0
 """SQS purges a queue at most once in 60 s."""

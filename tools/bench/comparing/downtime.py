@@ -18,6 +18,7 @@ from lab.drills.drains.spot_storm import recorded
 from lab.drills.helpers.aws_notices import interrupt
 from lab.drills.helpers.host_faults import host_ends_slowly
 from lab.drills.helpers.terminal import REGROW, follow
+from lab.drills.helpers.termination_handler import termination_handler
 from lab.drills.helpers.volume_setup import start_ledger, storage_driver
 from lab.drills.workers.unhealthy import forget_tries
 from lab.paths import CHECKOUT, WorldError
@@ -26,7 +27,6 @@ from tools.bench import Say
 from tools.bench.comparing.announced import Seen, watching
 from tools.bench.comparing.pools import autoscaling, create_pools, deploy_single
 from tools.bench.comparing.rows import Contender, Runs
-from tools.bench.comparing.termination_handler import termination_handler
 
 SHUTDOWN_S = 60.0
 """How long the worker with a volume is `shutting-down`."""

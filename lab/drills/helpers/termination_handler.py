@@ -2,7 +2,8 @@
 
 It runs beside the cluster, in the world's network. Two things differ from its defaults:
 
-- It finds a Node by its provider ID, because the local Nodes are named after their instances.
+- It finds a Node by its provider ID, because the Nodes of a created cluster are named after their
+  instances.
 - It gets no rebalance recommendations. With them, it misses the notice of some machines in a burst.
 """
 
@@ -23,6 +24,7 @@ from lab.progress import Progress
 from regrow.checks.news import HEALTH, TERMINATE_ACTION, WARNING
 
 NAME = "aws-node-termination-handler"
+MANAGED = {"Key": f"{NAME}/managed", "Value": "true"}
 
 _RIGHTS = Path(__file__).with_name("termination_handler.yaml")
 _STARTED = "has started successfully"
@@ -48,16 +50,21 @@ _AS_IN_A_POD = (
 
 
 @contextmanager
-def termination_handler(cluster: Cluster, machines: Sequence[str]) -> Iterator[None]:
-    """Let the handler look after these machines while the block runs."""
+def termination_handler(
+    cluster: Cluster, machines: Sequence[str], **chosen: str
+) -> Iterator[dict[str, str]]:
+    """Let the handler look after these machines while the block runs, and yield its variables.
+
+    `chosen` are variables that replace or add to the usual ones.
+    """
     program = compiled(TERMINATION_HANDLER, Progress()) / "cmd"
-    managed = {"Key": f"{NAME}/managed", "Value": "true"}
-    cluster.client("ec2").create_tags(Resources=list(machines), Tags=[managed])
+    cluster.client("ec2").create_tags(Resources=list(machines), Tags=[MANAGED])
     account = _service_account(cluster)
     command = ["unshare", "--mount", "sh", "-c", _AS_IN_A_POD, "sh", str(account), str(program)]
     log = cluster.world.place.log / f"{NAME}.log"
     with _queue(cluster) as queue, _role(cluster) as credentials, log.open("wb") as output:
-        environment = {**cluster.environment, **credentials, **_settings(cluster, queue)}
+        settings = _settings(cluster, queue) | chosen
+        environment = {**cluster.environment, **credentials, **settings}
         process = subprocess.Popen(
             [*DIE_WITH_US, *command], env=environment, stdout=output, stderr=output
         )
@@ -68,7 +75,7 @@ def termination_handler(cluster: Cluster, machines: Sequence[str]) -> Iterator[N
                 within_s=60,
             )
             _require_running(process, log)
-            yield
+            yield settings
             _require_running(process, log)
         finally:
             process.kill()
