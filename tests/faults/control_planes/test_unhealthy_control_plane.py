@@ -189,11 +189,11 @@ def test_a_kubelet_gets_time_to_report_again_when_its_api_server_is_back(
     ours = world.groups[CONTROL_PLANES]
     world.groups[CONTROL_PLANES] = replace(ours, tags={REPAIR_SILENT_TAG: sequence})
     dies(world)
-    run_for(world, minutes * MINUTE)
+    run_for(world, minutes * MINUTE, settings=ONLY_ASKED)
     world.silent[SECOND] = world.unserved[SECOND]
     world.mends_at[SECOND] = world.now + timedelta(seconds=30)
     returns(world)
-    run_for(world, 20 * MINUTE)
+    run_for(world, 20 * MINUTE, settings=ONLY_ASKED)
     assert set(tried(world)) <= {"restart"}
     assert (world.effects, world.violations) == ([], [])
     assert world.repair_records == {}

@@ -411,7 +411,7 @@ def test_a_failing_snapshot_after_the_restore_keeps_no_replacement_out() -> None
         ((FIRST, SECOND, THIRD), InstanceState.TERMINATED, RemedyKind.SNAPSHOT),
     ],
 )
-def test_by_default_regrow_waits_for_the_operator_and_then_begins_at_once(
+def test_with_ask_regrow_waits_for_the_operator_and_then_begins_at_once(
     lost: tuple[InstanceId, ...], state: InstanceState, kind: RemedyKind
 ) -> None:
     cluster = Cluster.of(3, ASK)
