@@ -99,7 +99,7 @@ def test_probes_mark_stateless_pods_within_ten_seconds_and_two_witnesses_the_oth
     assert (marked(world, TWO), world.violations, world.alerts) == (set(), [], [])
 
 
-def test_without_the_setting_no_pod_is_marked():
+def test_with_marks_off_no_pod_is_marked():
     world, drive = started(marks_pods=False)
     cut_off(world, ONE)
     drive.run(MINUTE)
