@@ -65,12 +65,23 @@ def _missing(evicted: Evicted, renewal: Renewal, facts: RenewalFacts) -> set[str
     for other in facts.evicted:
         if other.at >= evicted.at:
             needed.update(dict(other.counts))
+            needed.subtract(pod.workload for pod in _stayed(other, facts) if pod.workload)
     ready = Counter(
         pod.workload
         for pod in _successors(evicted, facts.pods)
         if pod.ready or (pod.is_pinned and not renewal.remaining)
     )
     return {workload for workload, count in needed.items() if ready[workload] < count}
+
+
+def _stayed(evicted: Evicted, facts: RenewalFacts) -> list[Pod]:
+    """Return the pods that need no successor, because their drain was undone before they left."""
+    member, node = facts.group.member(evicted.instance), facts.cluster.nodes.get(evicted.instance)
+    if not (member and member.in_service and node and node.ready and not node.unschedulable):
+        return []
+    new = _successors(evicted, facts.pods)
+    there = (pod for pod in facts.pods if pod.node_name == node.name and pod not in new)
+    return [pod for pod in there if pod.ready and not pod.is_terminating]
 
 
 def _successors(evicted: Evicted, pods: tuple[Pod, ...]) -> list[Pod]:
