@@ -9,6 +9,7 @@ from datetime import datetime, timedelta
 
 from functions.domain.machine.assess import VerdictKind
 from functions.domain.machine.facts import Facts, read_or_unknown
+from functions.domain.machine.instance_records import depends_on_record, new_record
 from functions.domain.objects.notice import Notice
 from functions.domain.objects.requests import (
     ALL_CONTROL_PLANES,
@@ -16,7 +17,7 @@ from functions.domain.objects.requests import (
     QueuedRequest,
     ReconcileRequest,
 )
-from functions.domain.objects.resources import Node
+from functions.domain.objects.resources import Node, Role
 from functions.errors import ConfigurationError, RetryableError
 from functions.reconcile.decision import Decision, decide
 from functions.reconcile.execute import PassResult, execute, time_for_record
@@ -128,6 +129,7 @@ def carry_out(
     """
     facts = decision.facts
     refusal = decision.refusal
+    _record_node(decision, ports)
     if refusal is None:
         return execute(decision.plan, facts, ports, settings, clock, permit=decision.permit)
     if refusal.observed:
@@ -136,6 +138,16 @@ def carry_out(
         return replace(closed, reason=refusal.reason)
     waited = execute(plan_waiting(decision.verdict, facts), facts, ports, settings, clock)
     return PassResult(waited.completed, refusal.requeue_after, f"refused: {refusal.reason}")
+
+
+def _record_node(decision: Decision, ports: Ports) -> None:
+    """The machine may end before the next sweep. If the write fails, the next pass repeats it."""
+    facts, verdict = decision.facts, decision.verdict
+    if not depends_on_record(facts, verdict):
+        return
+    record = new_record(facts, verdict, Role.WORKER, facts.observed_at)
+    if record and (failure := read_or_unknown(lambda: ports.store.save_instance(record))):
+        ports.log.info("record_failed", machine=facts.instance_id, reason=failure.reason)
 
 
 def _requeue(

@@ -20,10 +20,11 @@ from functions.domain.machine.facts import (
     Phase,
     is_right_region,
 )
+from functions.domain.machine.instance_records import depends_on_record, new_record
 from functions.domain.machine.interruptions import effective_notice
 from functions.domain.machine.silent_hosts import blocked_zone_breakers
 from functions.domain.objects.requests import ALL_CONTROL_PLANES, ALL_RENEWALS, ReconcileRequest
-from functions.domain.objects.resources import STANDALONE, InstanceId, Node, Role
+from functions.domain.objects.resources import InstanceId, Node, Role
 from functions.domain.policy.circuit_breaker import (
     CircuitBreaker,
     InstanceHealth,
@@ -54,7 +55,7 @@ class SweepResult:
 
     - `checked_count`: how many machines the snapshot has.
     - `requests`: the passes to order. The pass over all control planes comes first.
-    - `records`: the records of healthy machines that must be stored.
+    - `records`: the records of machines that must be stored.
     - `stopped_reason`: why the sweep has stopped early. It then has only urgent requests.
     - `unread`: the sweep has stopped because a service did not answer.
     - `open_breakers`: the circuit breakers that this snapshot opens, without the stored ones.
@@ -109,7 +110,7 @@ def find_work(
             needing_pass.append((facts, verdict, reason))
     max_dead = _DEAD_PER_SLOT * max_in_flight
     requests = list(_requests_for(needing_pass, policy, max_dead=max_dead, now=now))
-    new_records = tuple(_new_records(unblocked, control_plane_ids, now))
+    new_records = tuple(_new_records(assessed, control_plane_ids, now))
     if control_plane_ids:
         reason = _control_plane_reason(assessed_control_planes, cluster, policy, now)
         if policy.is_protected and any(one.role is Role.CONTROL_PLANE for one in new_records):
@@ -159,24 +160,12 @@ def _new_records(
     control_plane_ids: frozenset[InstanceId],
     now: datetime,
 ) -> Iterator[InstanceRecord]:
-    """Yield a record for each healthy machine that has none, or whose Node is new.
-
-    A machine that is neither in a group nor started by the operator gets no record. A renewed
-    record keeps its `first_seen`.
-    """
+    """Yield the missing records of healthy machines, and of those that depend on one."""
     for facts, verdict in assessed:
-        node = facts.node
-        if not isinstance(node, Node) or not _needs_record(node, facts, verdict):
-            continue
-        if verdict.group:
-            group = verdict.group.name
-        elif facts.is_user_provisioned:
-            group = STANDALONE
-        else:
-            continue
-        role = Role.CONTROL_PLANE if facts.instance_id in control_plane_ids else Role.WORKER
-        first_seen = facts.record.first_seen if facts.record else now
-        yield InstanceRecord(facts.instance_id, group, role, node.name, node.uid, first_seen)
+        if verdict.kind is VerdictKind.HEALTHY or depends_on_record(facts, verdict):
+            role = Role.CONTROL_PLANE if facts.instance_id in control_plane_ids else Role.WORKER
+            if record := new_record(facts, verdict, role, now):
+                yield record
 
 
 def sweep_blocker(cluster: ClusterSnapshot) -> str | None:
@@ -332,15 +321,3 @@ def _needs_pass(
     if is_drained or make_plan(verdict, facts, policy).steps:
         return f"it is {verdict.kind.value}: {verdict.reason}"
     return None
-
-
-def _needs_record(node: Node, facts: Facts, verdict: Verdict) -> bool:
-    """Return whether a healthy machine has no record yet, or an old one.
-
-    A record is old if a new Node has the same name.
-    """
-    record = facts.record
-    is_missing_or_old = record is None or (
-        record.node_name == node.name and record.node_uid != node.uid
-    )
-    return verdict.kind is VerdictKind.HEALTHY and is_missing_or_old

@@ -104,7 +104,7 @@ def used_slots(cases: Iterable[Case]) -> frozenset[InstanceId]:
 
 @dataclass(frozen=True)
 class InstanceRecord:
-    """The record of a machine from the time when it was healthy.
+    """The record of a machine that has joined.
 
     Regrow needs this record after EC2 has forgotten the instance. `is_terminated` means that the
     clean-up is finished, so its Node should never appear again.
