@@ -584,7 +584,11 @@ class Reader:
             listeners.refuse_incoming_webhook()
             listeners.parameters()
         except DeploymentError as error:
-            self.wrong.append(f"tell.{error}")
+            text = str(error)
+            for name, value in values.items():
+                if value != given.get(name, ""):
+                    text = text.replace(quoted(value), f"the value of {excerpt(given[name])}")
+            self.wrong.append(f"tell.{text}")
         return listeners
 
     def _from_environment(self, name: str, value: str) -> str:
@@ -600,6 +604,10 @@ class Reader:
             self.wrong.append(
                 f"tell.{name} is {excerpt(value)}, which is not set in the environment"
             )
+        elif name == "email" and "://" in secret:
+            # With a password, a URL looks like an address, and a plan would show it.
+            self.wrong.append(f"tell.email is {excerpt(value)}, which is a URL")
+            return ""
         return secret
 
     def limits(self, given: object) -> tuple[Limit, ...]:

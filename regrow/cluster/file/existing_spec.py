@@ -314,7 +314,8 @@ class _ExistingReader(Reader):
 
     def each_setting(self, given: Table) -> dict[str, str]:
         settings: dict[str, str] = {}
-        for name, value in given.items():
+        # Other settings must be shorter than the deadline, wherever it stands.
+        for name in sorted(given, key=lambda name: name != rows.DRAIN_DEADLINE.name):
             if name in SET_BY_FIELDS:
                 self.report(("settings", name), f"is set by {SET_BY_FIELDS[name]}; remove it")
             elif name in ONLY_IF_CREATED:
@@ -322,7 +323,7 @@ class _ExistingReader(Reader):
             else:
                 with self.at("settings", name):
                     # The earlier ones are repeated, because two valid values may contradict.
-                    settings = self.settings({**settings, name: value}) or settings
+                    settings = self.settings({**settings, name: given[name]}) or settings
         return settings
 
     def each_limit(self, given: Table) -> tuple[Limit, ...]:
