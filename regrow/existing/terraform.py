@@ -8,13 +8,16 @@ installation.json, valid values in rules.json, and the defaults of its variables
 from __future__ import annotations
 
 import json
+import re
 import shutil
 from collections.abc import Mapping, Sequence
 from dataclasses import asdict, dataclass, field
+from datetime import timedelta
 from pathlib import Path
 from typing import TYPE_CHECKING, Literal
 
 from functions.clients.own_tokens import ACCOUNTS
+from functions.domain.disruption.volumes import LOCAL_VOLUMES_TAG
 from functions.domain.objects.lifecycle_hooks import (
     HOLD_LAUNCHES_TAG,
     HOOKS_OF_HEAL,
@@ -23,7 +26,12 @@ from functions.domain.objects.lifecycle_hooks import (
 )
 from functions.domain.objects.resources import CLUSTER_TAG, JOINS_TAG, MODE_TAG
 from functions.domain.policy.policy import Mode
-from functions.domain.policy.renewal_tags import EXAMPLES, usual_spelling
+from functions.domain.policy.renewal_tags import (
+    EXAMPLES,
+    MAX_AGE_TAG,
+    parse_max_age,
+    usual_spelling,
+)
 from functions.domain.policy.repair_policy import (
     FAST_REPLACE_TAG,
     REPAIR_IMPAIRED_TAG,
@@ -117,11 +125,18 @@ def _options(group: GroupVariables) -> dict[str, object]:
         "repair": group.stage == "repair",
         "hold_launches": group.hold_launches,
         "joins": group.joins,
-        "tags": {
-            key: usual_spelling(key, value) if key in EXAMPLES else value
-            for key, value in group.tags.items()
-        },
+        "tags": {key: _as_the_plan_accepts(key, value) for key, value in group.tags.items()},
     }
+
+
+def _as_the_plan_accepts(key: str, value: str) -> str:
+    """The functions read more spellings of a tag than the module does."""
+    if key == LOCAL_VOLUMES_TAG:
+        return value.lower()
+    value = usual_spelling(key, value) if key in EXAMPLES else value
+    if key == MAX_AGE_TAG and re.search(r"(?<![0-9.])0|hr", value):
+        return f"{round(parse_max_age(value) / timedelta(hours=1), 2):g}h"
+    return value
 
 
 def _threshold(limit: Limit | None) -> str:
