@@ -71,7 +71,8 @@ def _from_cluster(target: Target) -> None:
     for handler in described.handlers:
         click.echo(f"Found the Node Termination Handler: {handler.workload}")
     click.echo(f"Wrote {file}. Read it, check who gets alerts, and then run:")
-    click.echo(f"  {follow_up('regrow', 'install', str(file))}")
+    writing = ("--write", "DIR") if described.is_of_written_files else ()
+    click.echo(f"  {follow_up('regrow', 'install', str(file), *writing)}")
 
 
 def _new(name: str, kubernetes: str, control_planes: str) -> None:

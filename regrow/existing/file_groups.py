@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import replace
 from difflib import get_close_matches
 
@@ -12,6 +12,27 @@ from functions.domain.objects.resources import CLUSTER_TAG, MANAGED_NODE_GROUP_T
 from functions.domain.policy.condition_rules import misspelt_conditions
 from regrow.cluster.file.existing_spec import ExistingSpec, GroupTable
 from regrow.existing.cluster import ConnectedCluster
+
+_OWNER_PREFIX = "kubernetes.io/cluster/"
+_OLDER_OWNER_TAG = "KubernetesCluster"
+
+
+def owners_in(all_tags: Iterable[Mapping[str, str]]) -> set[str]:
+    """Return the clusters that these tags name, as the AWS cloud provider reads them."""
+    return {
+        value if key == _OLDER_OWNER_TAG else key.removeprefix(_OWNER_PREFIX)
+        for tags in all_tags
+        for key, value in tags.items()
+        if key == _OLDER_OWNER_TAG or key.startswith(_OWNER_PREFIX)
+    }
+
+
+def names_in_tags(cluster: ConnectedCluster) -> set[str]:
+    """Return the names by which a tag may mean this cluster."""
+    groups = (*cluster.groups, *cluster.control_plane_groups)
+    instances = (*cluster.instances, *cluster.control_plane_instances)
+    all_tags = (*(one.tags for one in groups), *(one.tags for one in instances))
+    return owners_in(all_tags) or {cluster.name}
 
 
 def with_named_groups(cluster: ConnectedCluster, spec: ExistingSpec) -> ConnectedCluster:
@@ -49,7 +70,26 @@ def _why_not(group: Group, cluster: ConnectedCluster) -> str:
             f"has machines, but none is a Node of {cluster.name}. If they are still joining, run "
             "the command again later"
         )
+    if doubt := _sign_of_other_cluster(group, cluster):
+        return (
+            f"is empty and {doubt}. If it belongs to {cluster.name}, run the command again while "
+            "it has a Node"
+        )
     return ""
+
+
+def _sign_of_other_cluster(group: Group, cluster: ConnectedCluster) -> str:
+    """A copied file, or a slip in a name, must not take over the group of a neighbour."""
+    if owners := owners_in([group.tags]):
+        is_own = owners & names_in_tags(cluster)
+        return "" if is_own else f"has the tag of the cluster {excerpt(min(owners))}"
+    autoscaling, ec2 = map(cluster.account.client, ("autoscaling", "ec2"))
+    described = autoscaling.describe_auto_scaling_groups(AutoScalingGroupNames=[group.name])
+    subnets = ",".join(one.get("VPCZoneIdentifier", "") for one in described["AutoScalingGroups"])
+    found = ec2.describe_subnets(Filters=[{"Name": "subnet-id", "Values": subnets.split(",")}])
+    own = {one.vpc for one in (*cluster.instances, *cluster.control_plane_instances)}
+    others = {subnet["VpcId"] for subnet in found["Subnets"]} - own
+    return f"in {min(others)}, where the cluster has no machine" if own and others else ""
 
 
 def _no_match(table: GroupTable, names: list[str]) -> str:

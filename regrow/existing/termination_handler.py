@@ -6,9 +6,11 @@ The names and defaults are those of its version 1.25 (pkg/config/config.go).
 from __future__ import annotations
 
 import json
+import re
+from collections import defaultdict
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from typing import Any
 
 from kubernetes import client
@@ -26,6 +28,8 @@ _MANAGED_TAG = f"{NAME}/managed"
 _LAUNCH_EVENT = ("aws.autoscaling", "EC2 Instance-launch Lifecycle Action")
 _REBALANCE_EVENT = ("aws.ec2", "EC2 Instance Rebalance Recommendation")
 _LONGEST_DRAIN_S = MOST_HEARTBEATS * HOOK_TIMEOUT_S - int(SLACK.total_seconds())
+_EVICT_MORE = (rows.DRAIN_GRACE.name, rows.REBALANCE.name)
+"""These count for the whole cluster, so all handlers that drain must have them."""
 _OF_QUEUE = "ENABLE_SQS_TERMINATION_DRAINING"
 _NOT_EQUAL = {
     "IGNORE_DAEMON_SETS": ("true", "Regrow always leaves the pods of DaemonSets alone"),
@@ -75,13 +79,15 @@ class Handler:
 
     `values` has its settings by the names of their variables. They may be secrets. `unread` names
     the variables and sources whose values are not known. `events` has the patterns of the
-    EventBridge rules that fill its queue, or None if they could not be read.
+    EventBridge rules that fill its queue, or None if they could not be read. `nodes` names the
+    Nodes of a DaemonSet without a queue, because it drains only those.
     """
 
     workload: str
     values: Mapping[str, str] = field(repr=False)
     unread: tuple[str, ...] = ()
     events: tuple[Mapping[str, Any], ...] | None = ()
+    nodes: frozenset[str] | None = None
 
     def switch(self, name: str, default: str = "false") -> bool:
         return self.word(name, default) == "true"
@@ -109,7 +115,8 @@ class Handler:
     def gets(self, source: str, detail_type: str) -> bool:
         return any(
             source in pattern.get("source", [source])
-            and detail_type in pattern.get("detail-type", [detail_type])
+            # A filter on the details is made for another type.
+            and detail_type in pattern.get("detail-type", [detail_type] * ("detail" not in pattern))
             for pattern in self.events or ()
         )
 
@@ -162,8 +169,21 @@ def find_handlers(api: Any, session: Any, say: Say) -> list[Handler]:
             if own or NAME in name:
                 values, unread = _values((own or containers)[0], namespace, core)
                 events = _events(values, session, say)
-                handlers.append(Handler(f"{kind} {namespace}/{name}", values, unread, events))
+                handler = Handler(f"{kind} {namespace}/{name}", values, unread, events)
+                if kind == "DaemonSet" and not handler.has_queue:
+                    handler = replace(handler, nodes=_nodes_of(workload, core))
+                handlers.append(handler)
     return handlers
+
+
+def _nodes_of(daemon_set: Mapping[str, Any], core: Any) -> frozenset[str]:
+    labels = daemon_set["spec"]["selector"].get("matchLabels", {})
+    answer = core.list_namespaced_pod(
+        daemon_set["metadata"]["namespace"],
+        label_selector=",".join(f"{key}={value}" for key, value in labels.items()),
+        _preload_content=False,
+    )
+    return frozenset(pod["spec"].get("nodeName", "") for pod in json.loads(answer.data)["items"])
 
 
 def _values(
@@ -204,7 +224,7 @@ def flags_of(words: Sequence[str]) -> dict[str, str]:
     flags = {}
     for word, following in zip(words, [*words[1:], "--"], strict=False):
         name, has_value, value = word.lstrip("-").partition("=")
-        if word.startswith("-") and name[:1].isalpha():
+        if word.startswith("-") and re.fullmatch("[A-Za-z][A-Za-z0-9-]*", name):
             is_flag = following.startswith("-") and not following[1:].isdecimal()
             given = value if has_value else "true" if is_flag else following
             flags[name.upper().replace("-", "_")] = given
@@ -235,15 +255,28 @@ def _events(
     return None
 
 
-def translate(handlers: Sequence[Handler]) -> Translation:
-    """Translate what the user has chosen. Where the handler has its default, Regrow has its own."""
+def translate(handlers: Sequence[Handler], hook_timeout_s: int = 0) -> Translation:
+    """Translate what the user has chosen. Where the handler has its default, Regrow has its own.
+
+    `hook_timeout_s` is that of the handlers' longest terminate hook. If handlers disagree, the
+    value wins that gives pods the most time.
+    """
     settings: dict[str, tuple[str, str]] = {}
-    others: list[str] = []
+    others = [text for handler in handlers for text in _without_equivalent(handler)]
+    chosen = defaultdict(list)
     for handler in handlers:
-        others += _without_equivalent(handler)
-        for name, value, source in _settings(handler):
-            if settings.setdefault(name, (value, source))[0] != value:
-                others.append(f"{source} of {handler.workload}: {name} is for the whole cluster")
+        for name, value, source in _settings(handler, hook_timeout_s):
+            chosen[name].append((value, source, handler.workload))
+    for name, found in chosen.items():
+        if name not in _EVICT_MORE or len(found) == sum(one.drains for one in handlers):
+            settings[name] = max(found, key=lambda one: int(one[0]) if one[0].isdecimal() else 0)[
+                :2
+            ]
+        others += [
+            f"{source} of {workload}: {name} is for the whole cluster"
+            for value, source, workload in found
+            if name not in settings or value != settings[name][0]
+        ]
     urls = [one.values.get("WEBHOOK_URL", "") for one in handlers]
     return Translation(
         settings,
@@ -257,26 +290,32 @@ def _has_webhook(handler: Handler) -> bool:
     return bool(handler.values.get("WEBHOOK_URL")) or "WEBHOOK_URL" in handler.unread
 
 
-def _settings(handler: Handler) -> Iterator[tuple[str, str, str]]:
+def _settings(handler: Handler, hook_timeout_s: int) -> Iterator[tuple[str, str, str]]:
     """Yield Regrow's setting, its value, and the handler's setting."""
-    grace_s = handler.number("POD_TERMINATION_GRACE_PERIOD", "GRACE_PERIOD")
-    if grace_s is not None:
-        # With 0, the API server would forget a pod whose containers still run.
-        yield rows.DRAIN_GRACE.name, str(max(grace_s, 1)), f"POD_TERMINATION_GRACE_PERIOD={grace_s}"
-    if not handler.switch("DELETE_LOCAL_DATA", "true"):
-        yield rows.DRAIN_LOCAL_DATA.name, "keep", "DELETE_LOCAL_DATA=false"
-    if handler.has_queue and handler.gets(*_REBALANCE_EVENT):
-        yield rows.REBALANCE.name, "drain", "its EventBridge rule for rebalance recommendations"
-    elif not handler.has_queue and handler.switch("ENABLE_REBALANCE_DRAINING"):
-        yield rows.REBALANCE.name, "drain", "ENABLE_REBALANCE_DRAINING=true"
-    # NODE_TERMINATION_GRACE_PERIOD limits one attempt, and the handler then tries again. As a
-    # deadline, a short one would let Regrow delete pods that a budget holds.
-    attempt_s = handler.number("NODE_TERMINATION_GRACE_PERIOD") or 0
+    # The handler never deletes a pod that a budget holds, but Regrow does at the deadline. So the
+    # deadline only grows. NODE_TERMINATION_GRACE_PERIOD limits one attempt, and another follows.
+    lasts_s = {
+        "NODE_TERMINATION_GRACE_PERIOD": handler.number("NODE_TERMINATION_GRACE_PERIOD") or 0,
+        "the timeout of its hook": hook_timeout_s,
+    }
     if handler.number("HEARTBEAT_INTERVAL"):
         until_s = handler.number("HEARTBEAT_UNTIL") or 172_800
-        yield _deadline(until_s, "HEARTBEAT_UNTIL")
-    elif attempt_s > rows.DRAIN_DEADLINE.default.total_seconds():
-        yield _deadline(attempt_s, "NODE_TERMINATION_GRACE_PERIOD")
+        lasts_s["HEARTBEAT_UNTIL and the timeout of its hook"] = until_s + hook_timeout_s
+    grace_s = handler.number("POD_TERMINATION_GRACE_PERIOD", "GRACE_PERIOD")
+    if handler.drains and grace_s is not None:
+        lasts_s["POD_TERMINATION_GRACE_PERIOD and a minute"] = grace_s + 60
+        # With 0, the API server would forget a pod whose containers still run.
+        value = min(max(grace_s, 1), _LONGEST_DRAIN_S - 60)
+        yield rows.DRAIN_GRACE.name, str(value), f"POD_TERMINATION_GRACE_PERIOD={grace_s}"
+    if not handler.switch("DELETE_LOCAL_DATA", "true"):
+        yield rows.DRAIN_LOCAL_DATA.name, "keep", "DELETE_LOCAL_DATA=false"
+    if handler.drains and handler.has_queue and handler.gets(*_REBALANCE_EVENT):
+        yield rows.REBALANCE.name, "drain", "its EventBridge rule for rebalance recommendations"
+    elif handler.drains and not handler.has_queue and handler.switch("ENABLE_REBALANCE_DRAINING"):
+        yield rows.REBALANCE.name, "drain", "ENABLE_REBALANCE_DRAINING=true"
+    longest = max(lasts_s, key=lasts_s.__getitem__)
+    if lasts_s[longest] > rows.DRAIN_DEADLINE.default.total_seconds():
+        yield _deadline(lasts_s[longest], longest)
     if _has_webhook(handler):
         yield rows.ALERT_LEVEL.name, "outcome", "WEBHOOK_URL, which reports every drain"
 
@@ -284,7 +323,7 @@ def _settings(handler: Handler) -> Iterator[tuple[str, str, str]]:
 def _deadline(seconds: int, source: str) -> tuple[str, str, str]:
     limited = "; Regrow's hook allows no more" if seconds > _LONGEST_DRAIN_S else ""
     value = str(min(seconds, _LONGEST_DRAIN_S))
-    return rows.DRAIN_DEADLINE.name, value, f"{source}={seconds}{limited}"
+    return rows.DRAIN_DEADLINE.name, value, f"{source}, {seconds} s{limited}"
 
 
 def _without_equivalent(handler: Handler) -> Iterator[str]:

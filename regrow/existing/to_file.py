@@ -13,6 +13,7 @@ from functools import cached_property
 from textwrap import wrap
 from typing import Any
 
+from functions import setting_defaults as rows
 from functions.clients.autoscaling import AutoScalingClient
 from functions.domain.objects.lifecycle_hooks import HOLD_LAUNCHES_TAG
 from functions.domain.objects.printable import printable
@@ -55,11 +56,13 @@ from regrow.errors import UserMustActError
 from regrow.existing.api_server import is_loopback
 from regrow.existing.cluster import ConnectedCluster
 from regrow.existing.connecting import connect_cluster
+from regrow.existing.file_groups import names_in_tags, owners_in
 from regrow.existing.network import network_of
-from regrow.existing.termination_handler import Handler, find_handlers, translate
+from regrow.existing.stopping import machine_of
+from regrow.existing.termination_handler import Handler, Translation, find_handlers, translate
+from regrow.existing.terraform_owned import OWNER_TAG
 from regrow.installation import Target
 
-_OWNER_TAGS = ("kubernetes.io/cluster/", "KubernetesCluster")
 _URLS = {name: f"${name.upper()}_URL" for name in ("slack", "webhook", "pager")}
 Lines = Iterator[str]
 
@@ -127,12 +130,32 @@ class ClusterFile:
         """If so, the handler's settings are only comments, because the user has chosen since."""
         return bool(self.cluster.previous.functions)
 
+    @property
+    def is_of_written_files(self) -> bool:
+        return self.cluster.previous.origin is Origin.FILES
+
+    @cached_property
+    def _translation(self) -> Translation:
+        timeouts = (hook["HeartbeatTimeout"] for hook in self._hooks if not _is_launch(hook))
+        return translate(self.handlers, max(timeouts, default=0))
+
+    @cached_property
+    def _hooks(self) -> list[Mapping[str, Any]]:
+        groups = (*self._groups, *self.cluster.control_plane_groups)
+        return [hook for group in groups for hook in self._handlers_hooks(group)]
+
     def _top(self) -> Lines:
         cluster, previous = self.cluster, self.cluster.previous
         yield from _comment(
             "`regrow install FILE` shows a plan and applies this file. `regrow diff FILE` finds "
             "drift. `regrow runbook docs/existing-file.md` shows every field."
         )
+        if self.is_of_written_files:
+            yield from _comment(
+                "Your own tool deploys Regrow, so apply this file with --write DIR. It lacks the "
+                "thresholds, the webhook and the account's rules that your tool has set. "
+                "Keep them in your code."
+            )
         yield ""
         yield _field("name", cluster.name)
         yield _field("existing", True)
@@ -157,13 +180,11 @@ class ClusterFile:
             return
         workloads = ", ".join(handler.workload for handler in self.handlers)
         yield from _comment(f"The Node Termination Handler runs here: {workloads}.")
-        if others := translate(self.handlers).others:
+        if others := self._translation.others:
             yield "# These settings of it have no equivalent:"
             for text in others:
                 yield from _comment(text, "# - ")
-        groups = (*self._groups, *self.cluster.control_plane_groups)
-        hooks = {hook["LifecycleHookName"] for one in groups for hook in self._handlers_hooks(one)}
-        if hooks:
+        if hooks := {hook["LifecycleHookName"] for hook in self._hooks}:
             yield ""
             yield from _comment(
                 "These lifecycle hooks seem to be the handler's. To take over from it, enable the "
@@ -174,7 +195,7 @@ class ClusterFile:
 
     def _tell(self) -> Lines:
         previous = self.cluster.previous
-        translation = translate(self.handlers)
+        translation = self._translation
         slack = names.parameter(previous.cluster, kms_keys.SLACK)
         ssm = self.cluster.account.client("ssm")
         has_url = {"slack": translation.posts_to_slack, "webhook": False, "pager": False}
@@ -221,14 +242,27 @@ class ClusterFile:
             else:
                 stage = Stage.HEAL if self._is_drained_by_handler(group) else Stage.OBSERVE
             yield from _group_fields(group, stage, WORKER_TAGS)
-            transitions = {hook["LifecycleTransition"] for hook in self._handlers_hooks(group)}
-            if Transition.LAUNCHING.value in transitions and HOLD_LAUNCHES_TAG not in group.tags:
-                yield "# The handler has a launch hook here. This takes its place."
-                yield _field("hold_launches", True, is_active=not self.is_installed)
+            yield from self._launch_hook(group)
         for name in sorted(self._empty_neighbours.keys() - {one.name for one in self._groups}):
             yield ""
             yield "# This group is empty. If it belongs to this cluster, enable its table."
             yield f"# [workers.{_key(name)}]"
+
+    def _launch_hook(self, group: Group) -> Lines:
+        """The field is enabled only if the handler's hook gave a new machine no more time."""
+        hooks = list(filter(_is_launch, self._handlers_hooks(group)))
+        if not hooks or HOLD_LAUNCHES_TAG in group.tags:
+            return
+        deadline_s = rows.JOIN_DEADLINE.default.total_seconds()
+        is_as_strict = any(
+            hook["DefaultResult"] == "ABANDON" and hook["HeartbeatTimeout"] <= deadline_s
+            for hook in hooks
+        )
+        yield from _comment(
+            "The handler has a launch hook here. This takes its place, and replaces a machine "
+            f"that is not Ready within {rows.JOIN_DEADLINE.name}, by default {deadline_s:.0f} s."
+        )
+        yield _field("hold_launches", True, is_active=is_as_strict and not self.is_installed)
 
     def _control_planes(self) -> Lines:
         cluster = self.cluster
@@ -263,7 +297,7 @@ class ClusterFile:
                 key_alias(cluster.name),
             ):
                 yield _field(name, value)
-        for name, (value, source) in translate(self.handlers).settings.items():
+        for name, (value, source) in self._translation.settings.items():
             if name not in chosen:
                 yield from _comment(f"From the handler: {source}")
                 yield _field(name, value, is_active=not self.is_installed)
@@ -275,6 +309,8 @@ class ClusterFile:
             yield from (_field(name, change or False) for name, change in limits.items())
 
     def _account(self) -> Lines:
+        if self.is_of_written_files:
+            return
         rules = AccountRules().over(self.cluster.previous.stack)
         path = None if rules.role_path == "/" else rules.role_path
         fields = {"permissions_boundary": rules.boundary, "role_path": path, "tags": rules.tags}
@@ -307,27 +343,38 @@ class ClusterFile:
         every = groups_with({}, self.cluster.account.client("autoscaling"))
         ours = [one for one in every if one["AutoScalingGroupName"] in own]
         subnets = set[str]().union(*map(_subnets, ours))
-        owners = set[tuple[str, str]]().union(*map(_owners, ours))
+        own_names = names_in_tags(self.cluster)
         found = {}
         for group in every:
             name, keys = group["AutoScalingGroupName"], {tag["Key"] for tag in group["Tags"]}
             is_taken = name in own or keys & {CLUSTER_TAG, MANAGED_NODE_GROUP_TAG}
-            if not is_taken and not group["Instances"] and _subnets(group) & subnets:
+            owners = owners_in([{tag["Key"]: tag["Value"] for tag in group["Tags"]}])
+            if is_taken or (owners and owners.isdisjoint(own_names)):
+                continue
+            if not group["Instances"] and _subnets(group) & subnets:
                 is_managed = any(one.manages(keys) and not one.manages(()) for one in self.handlers)
-                found[name] = bool(_owners(group) & owners) if _owners(group) else is_managed
+                found[name] = bool(owners) or is_managed
         return found
 
     def _is_drained_by_handler(self, group: Group) -> bool:
-        keys = self._tag_keys(group)
-        return any(one.drains and one.manages(keys) for one in self.handlers)
+        return any(one.drains for one in self._handlers_of(group))
 
-    def _tag_keys(self, group: Group) -> set[str]:
+    def _handlers_of(self, group: Group) -> list[Handler]:
         """The handler reads the tags of instances, which may also come from a launch template."""
         instances = (*self.cluster.instances, *self.cluster.control_plane_instances)
-        return set(group.tags).union(*(one.tags for one in instances if group.member(one.id)))
+        members = [one for one in instances if group.member(one.id)]
+        keys = set(group.tags).union(*(one.tags for one in members))
+
+        def runs_there(handler: Handler) -> bool:
+            if handler.nodes is None or not members:
+                return True
+            nodes = (node for node in self.cluster.nodes if node.name in handler.nodes)
+            return any(machine_of(node, members) for node in nodes)
+
+        return [one for one in self.handlers if one.manages(keys) and runs_there(one)]
 
     def _handlers_hooks(self, group: Group) -> list[Mapping[str, Any]]:
-        handlers = [one for one in self.handlers if one.manages(self._tag_keys(group))]
+        handlers = self._handlers_of(group)
         if not handlers:
             return []
         autoscaling = self.cluster.account.client("autoscaling")
@@ -339,10 +386,8 @@ def _subnets(group: Mapping[str, Any]) -> set[str]:
     return set(group.get("VPCZoneIdentifier", "").split(",")) - {""}
 
 
-def _owners(group: Mapping[str, Any]) -> set[tuple[str, str]]:
-    return {
-        (tag["Key"], tag["Value"]) for tag in group["Tags"] if tag["Key"].startswith(_OWNER_TAGS)
-    }
+def _is_launch(hook: Mapping[str, Any]) -> bool:
+    return bool(hook["LifecycleTransition"] == Transition.LAUNCHING.value)
 
 
 def _group_fields(group: Group, stage: Stage, fields: Mapping[str, str]) -> Lines:
@@ -355,6 +400,7 @@ def _group_fields(group: Group, stage: Stage, fields: Mapping[str, str]) -> Line
     differing = {key: present.get(key, "") for key in sorted(present.keys() | usual.keys())}
     differing = {key: value for key, value in differing.items() if value != usual.get(key, "")}
     differing.pop(MODE_TAG, None)
+    differing.pop(OWNER_TAG, None)
     if group.role is Role.CONTROL_PLANE or not stage.heals:
         differing.pop(HOLD_LAUNCHES_TAG, None)
     field_of, rules = {tag: name for name, tag in fields.items()}, {}
