@@ -9,6 +9,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
+from datetime import timedelta
 from functools import cached_property
 from pathlib import Path
 from tempfile import TemporaryDirectory
@@ -17,7 +18,11 @@ from typing import Any
 import click
 
 from functions.clients.autoscaling import AutoScalingClient
-from functions.domain.objects.lifecycle_hooks import HOLD_LAUNCHES_TAG
+from functions.domain.objects.lifecycle_hooks import (
+    HOLD_LAUNCHES_TAG,
+    HOOKS_OF_HEAL,
+    TERMINATE_HOOK,
+)
 from functions.domain.objects.printable import printable, quoted
 from functions.domain.objects.resources import (
     CLUSTER_TAG,
@@ -45,6 +50,7 @@ from regrow.cluster.file.tag_fields import GroupChoice, Stage, declared_tags
 from regrow.deploy.alert_targets import NO_PAGER
 from regrow.deploy.backups import BackupChoices
 from regrow.deploy.deployer import Choices, Deployer
+from regrow.deploy.hook_timeouts import Hook, too_long
 from regrow.deploy.packaging.build_folder import project_of, single_deployment
 from regrow.deploy.packaging.chalice_project import Network, Project
 from regrow.deploy.pager import pager_urls
@@ -70,7 +76,7 @@ from regrow.existing.group_tags import (
     tag_replacements,
 )
 from regrow.existing.install_checks import checks
-from regrow.existing.other_hooks import other_hook_deletions
+from regrow.existing.other_hooks import draining_check, other_hook_deletions
 from regrow.existing.owners import stage_notes
 from regrow.existing.stages import settings_of
 from regrow.existing.stopping import (
@@ -137,14 +143,22 @@ def write(
     cluster = _connect(target, spec)
     cluster.previous.refuse_downgrade(own_version(), allowed=allow_downgrade)
     spec.refuse(list(_not_in_written_files(spec)))
-    groups = {}
+    groups, hooks = {}, []
     for group in cluster.groups:
         choice = spec.of_workers(group.name)
+        if choice.stage.heals:
+            hook = HOOKS_OF_HEAL[TERMINATE_HOOK]
+            timeout = timedelta(seconds=hook.heartbeat_timeout_s)
+            hooks.append(Hook(group.name, hook.name, hook.transition, timeout))
+        elif CLUSTER_TAG in group.tags:
+            refuse_if_machines_need_regrow(group, cluster.account)
         tags = {key: value for key, value in choice.own_tags.items() if value}
         holds = bool(tags.pop(HOLD_LAUNCHES_TAG, "")) and choice.stage.heals
         stage: Any = choice.stage.value
         joins: Any = {**group.tags, **missing_tags(group, cluster.name)}.get(JOINS_TAG)
         groups[group.name] = GroupVariables(stage, tags, holds, joins or "only-regrow")
+    outlasted = too_long(Settings.of_choices(spec.settings)[0], hooks[:1])
+    spec.refuse([(spec.lines.get(("settings",), 0), text) for text in outlasted])
     network = cluster.network or Network()
     variables = Variables(groups, spec.settings, spec.limits, spec.listeners, network)
     require_checks(cluster.name, checks(cluster, cluster.kubernetes_api, cluster.account))
@@ -229,7 +243,7 @@ class _Wanted:
         starts = [
             *(change for one in healings for change in one.start),
             *healing.hooks_and_options(healings),
-            *(change for one in healings for change in self._hook_deletions(one.group)),
+            *self._hook_deletions(healings),
         ]
         changes = [
             *installation.checks,
@@ -437,9 +451,18 @@ class _Wanted:
 
         return Change(Action.CHECK, "that the functions read the cluster", check)
 
-    def _hook_deletions(self, group: Group) -> Iterator[Change]:
-        autoscaling = self.cluster.account.client("autoscaling")
-        return other_hook_deletions(group, self.spec.remove_hooks, autoscaling)
+    def _hook_deletions(self, healings: Sequence[healing.Healing]) -> Iterator[Change]:
+        account, listed = self.cluster.account, self.spec.remove_hooks
+        autoscaling = account.client("autoscaling")
+        deletions = {
+            one.group.name: changes
+            for one in healings
+            if (changes := list(other_hook_deletions(one.group, listed, autoscaling)))
+        }
+        if deletions:
+            yield draining_check(self.cluster.name, deletions, account)
+        for changes in deletions.values():
+            yield from changes
 
     def _summaries(self) -> Iterator[str]:
         policy = Settings.of_choices(self._settings)[0].policy
@@ -472,6 +495,9 @@ class _Wanted:
         if changes_groups:
             owned = [note for one in healings for note in stage_notes(one.group, {})]
             yield from owned or [in_code("change its tags and hooks")]
+        for name in sorted(self.stopped & healed_groups(cluster)):
+            if not any(table.matches(name) for table in self.spec.workers):
+                yield f"Warning: no table matches {name}, so Regrow stops draining its machines."
         healed = {one.group.name for one in healings}
         autoscaling = AutoScalingClient(cluster.account.client("autoscaling"))
         for group in (*cluster.groups, *cluster.control_plane_groups):

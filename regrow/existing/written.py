@@ -33,6 +33,7 @@ from regrow.deploy.secrets_key import SecretsKey, stores_secrets
 from regrow.deploy.settings import CONTROL_PLANES, MARK_PODS, OF_AUTHORITIES, REHEARSE
 from regrow.deploy.token_readers import TokenReaders
 from regrow.deploy.whole_template import CODE, whole_template
+from regrow.errors import UserMustActError
 from regrow.existing.cluster_objects import (
     Objects,
     objects_to_heal,
@@ -56,6 +57,7 @@ if TYPE_CHECKING:
     from regrow.installation import Account
 
 _TEMPLATE = "regrow.json"
+_TITLE = "# Regrow for"
 _OF_PROTECT = (CONTROL_PLANES, *OF_AUTHORITIES, REHEARSE)
 """The files have neither the documents nor the bucket that these settings need."""
 
@@ -81,6 +83,9 @@ def write_files(
         network=cluster.network or Network(),
     )
     alarm_email = variables.receivers.email
+    readme = folder / "README.md"
+    if readme.exists() and not readme.read_bytes().startswith(_TITLE.encode()):
+        raise UserMustActError(f"{readme} is not Regrow's, and would be lost. Name another folder.")
     folder.mkdir(parents=True, exist_ok=True)
     caller = account.client("sts").get_caller_identity()["Arn"]
     _, partition, _, _, account_id, *_ = caller.split(":")
@@ -140,7 +145,7 @@ def write_files(
     write_module(cluster, folder, topic_arn=topic)
     write_variables(folder, variables)
     instructions = _instructions(cluster, alarm_email, is_declared=is_declared)
-    (folder / "README.md").write_text(instructions)
+    readme.write_text(instructions)
 
 
 def _write_code(cluster: str, target: Path) -> None:
@@ -187,7 +192,7 @@ def _instructions(cluster: ExistingCluster, alarm_email: str, *, is_declared: bo
         )
     tags_for_observing = _tags(tags_of(name))
     tags_for_healing = _tags(tags_to_heal(repair=False))
-    return f"""# Regrow for {name}
+    return f"""{_TITLE} {name}
 
 `regrow install --write` has written these files. They install the same as `regrow install`. For a
 new version, write them again and repeat the steps. They cover workers only: `regrow protect`
