@@ -46,8 +46,8 @@ def test_the_charts_defaults_leave_regrows_defaults() -> None:
         ({"NODE_TERMINATION_GRACE_PERIOD": "300"}, {}),
         ({"NODE_TERMINATION_GRACE_PERIOD": "7200"}, {"REGROW_DRAIN_DEADLINE_S": "7200"}),
         (
-            {"HEARTBEAT_INTERVAL": "60", "HEARTBEAT_UNTIL": "900"},
-            {"REGROW_DRAIN_DEADLINE_S": "900"},
+            {"HEARTBEAT_INTERVAL": "60", "HEARTBEAT_UNTIL": "9000"},
+            {"REGROW_DRAIN_DEADLINE_S": "9000"},
         ),
         ({"HEARTBEAT_INTERVAL": "60"}, {"REGROW_DRAIN_DEADLINE_S": "29940"}),
     ],
@@ -75,7 +75,7 @@ def test_settings_without_an_equivalent_are_named_without_their_values() -> None
 def test_two_handlers_that_disagree_are_reported() -> None:
     handlers = [Handler(name, {"GRACE_PERIOD": name}) for name in ("10", "20")]
     translation = translate(handlers)
-    assert translation.settings["REGROW_DRAIN_GRACE_S"][0] == "10"
+    assert translation.settings["REGROW_DRAIN_GRACE_S"][0] == "20"
     assert "for the whole cluster" in translation.others[0]
 
 

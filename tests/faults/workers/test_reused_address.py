@@ -273,6 +273,7 @@ def test_a_stopped_machine_keeps_its_address_and_its_node() -> None:
     address = world.instances[TWO].address
     kill(world, TWO, state=InstanceState.STOPPED)
     world.instances[TWO] = replace(world.instances[TWO], address=address)
+    uid = world.nodes[name].uid
     run_for(world, timedelta(minutes=5))
-    assert world.nodes[name].out_of_service
+    assert ("fence", uid) in world.effects
     assert world.violations == []
