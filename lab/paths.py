@@ -18,7 +18,7 @@ from pathlib import Path
 DEFAULT_STATE = Path("/var/lib/regrow")
 WORLD_NAME = re.compile(r"[a-z0-9-]{1,20}")
 CHECKOUT = Path(__file__).resolve().parents[1]
-SHELL_PROGRAMS = CHECKOUT / "lab" / "programs" / "shell"
+SHELL_PROGRAMS = CHECKOUT / "lab" / "shell"
 """The first folder in the PATH of `regrow local shell`."""
 PROGRAMS = "/opt/regrow/bin"
 """The directory of the programs inside each machine. The host can keep them in any directory."""

@@ -149,7 +149,8 @@ def await_cleanups(installation: Installation, groups: Collection[str]) -> None:
         raise UserMustActError(
             f"Regrow still cleans up after {', '.join(shown)}. To see what it waits for: "
             f"{follow_up('regrow', 'history', shown[0])}\n"
-            "Run this command again later, or stop the clean-up with --now."
+            "Run this command again later. `regrow observe` and `regrow uninstall` stop the "
+            "clean-up with --now."
         ) from None
 
 
@@ -160,7 +161,7 @@ def _being_cleaned_up(installation: Installation, groups: Collection[str]) -> li
     except NotReadError as error:
         raise UserMustActError(
             f"{error.message}\nSo Regrow may be cleaning up after a machine. To go on without "
-            "waiting for that, add --now."
+            "waiting for that, add --now to `regrow observe` or `regrow uninstall`."
         ) from error
     for renewal in report.get("renewals") or ():
         if renewal["group"] in groups and (renewal["open"] or renewal["cleaning_up"]):

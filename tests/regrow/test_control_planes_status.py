@@ -8,7 +8,7 @@ from dataclasses import replace
 import pytest
 
 from functions.domain.objects.resources import JOINS_TAG, MODE_TAG, InstanceId
-from functions.domain.policy.policy import Mode, Protection
+from functions.domain.policy.policy import Mode, Protection, RestoreMode
 from functions.settings import Settings
 from tests.faults.helpers.protected import HEAL, Protected
 from tests.faults.helpers.restores import THIRD
@@ -20,7 +20,9 @@ from tests.regrow.installed import run, serve
 
 
 def installed(protection: Protection) -> Settings:
-    policy = replace(SETTINGS.policy, mode=Mode.BY_GROUP, protection=protection)
+    policy = replace(
+        SETTINGS.policy, mode=Mode.BY_GROUP, protection=protection, restore=RestoreMode.ASK
+    )
     return replace(SETTINGS, api_server="https://10.0.0.10:6443", policy=policy)
 
 

@@ -238,7 +238,12 @@ def test_diff_finds_each_kind_of_drift_and_install_ends_it(user) -> None:
         **name, Environment={"Variables": variables | {"A": "1"}}
     )
     drift = user.computer.run(f"diff {FILE}", 1).stdout
-    parts = ("colour: red -> not set", "5 -> 600", "hook nth-drain of gpu", "A: 1 -> not set")
+    parts = (
+        "colour: red -> not set",
+        "5 -> 600",
+        "hook nth-drain of gpu",
+        "A: (hidden) -> not set",
+    )
     assert [part for part in parts if part not in drift] == []
     user.applies(FULL)
 

@@ -208,8 +208,9 @@ def make_would_run(targets):
     return subprocess.check_output(command, cwd=CHECKOUT, env=environment, text=True)
 
 
-def test_make_hands_each_part_and_group_to_the_runner():
-    targets = {name for part in PARTS.values() for name in (part.name, part.group)} - {"", "docs"}
+def test_make_hands_each_drill_and_each_part_and_group_of_ci_to_the_runner():
+    parts = [one for one in PARTS.values() if one.tier in ("test", "ci") or "drill-" in one.name]
+    targets = {part.name for part in parts} | {"unit", "slow"}
     assert set(re.findall(r"--(?:run|together) (\S+)", make_would_run(targets))) == targets
 
 
