@@ -7,7 +7,7 @@ from dataclasses import dataclass, field
 from hashlib import sha256
 from typing import Any
 
-from regrow.deploy.packaging.chalice_project import ENVIRONMENT, Network
+from regrow.deploy.packaging.chalice_project import Network
 from regrow.deploy.settings import API_CA
 
 
@@ -46,9 +46,7 @@ class Configuration:
     def as_texts(self) -> dict[str, str]:
         """Return the values as a plan shows them. The order of ids does not count."""
         # A variable that somebody else has added may be a secret, and plans end up in CI logs.
-        others = [
-            one for one in self.variables if not (one.startswith("REGROW_") or one in ENVIRONMENT)
-        ]
+        others = [name for name in self.variables if not name.startswith("REGROW_")]
         texts = {
             **self.variables,
             **dict.fromkeys(others, "(hidden)"),

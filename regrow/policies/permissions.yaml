@@ -402,6 +402,7 @@ commands:
       ec2:DescribeInstanceStatus ec2:DescribeLaunchTemplateVersions ec2:DescribeSnapshots
       ec2:DescribeSpotInstanceRequests elasticloadbalancing:DescribeInstanceHealth
       elasticloadbalancing:DescribeTags elasticloadbalancing:DescribeTargetHealth
+      events:ListRuleNamesByTarget events:DescribeRule
   eks:
     Eks: >-
       eks:DescribeCluster eks:ListAccessEntries eks:DescribeAccessEntry

@@ -9,8 +9,8 @@ import pytest
 
 from regrow.basics.errors import DeploymentError
 from regrow.existing.terraform import GroupVariables, Variables, write_variables
-from tests.regrow.test_terraform_rules import NUMBERS, STEPS, evaluate
-from tests.unit.deploy.test_existing_file import TOP, read
+from tests.regrow.terraform_rules import NUMBERS, STEPS, evaluate
+from tests.unit.deploy.existing_file import TOP, read
 
 __all__ = ["evaluate"]
 pytestmark = pytest.mark.before_release

@@ -6,7 +6,6 @@ OpenTofu evaluates the checks without a provider, once for all values of a test.
 from __future__ import annotations
 
 import json
-import shutil
 from dataclasses import replace
 from datetime import UTC, datetime, timedelta
 
@@ -21,34 +20,25 @@ from functions.domain.objects.lifecycle_hooks import HOOK_TIMEOUT_S
 from functions.domain.objects.resources import Transition
 from functions.domain.policy.renewal_tags import MAX_AGE_TAG, PERCENT_TAG, WINDOW_TAG
 from functions.settings import Settings
-from lab.building import opentofu
 from lab.paths import WorldError
 from regrow.basics.errors import DeploymentError
 from regrow.deploy.alert_targets import AlertTargets
 from regrow.deploy.hook_timeouts import Hook, too_long
 from regrow.deploy.monitoring.limits import changed_of_machines, limits_with, read_limits
-from regrow.deploy.packaging.chalice_project import Network
 from regrow.deploy.settings import API_SERVER, OF_EXISTING_CLUSTERS, SETTINGS
 from regrow.deploy.whole_template import alarm_resources
-from regrow.existing.cluster import ApiServer, ExistingCluster
 from regrow.existing.terraform import (
     MODULE,
     GroupVariables,
     Variables,
-    write_module,
     write_variables,
 )
 from regrow.settings.changing import _limits_with, _tag_errors
 from tests.model.builders import group
+from tests.regrow.terraform_rules import NUMBERS, STEPS, TOPIC
+from tests.regrow.terraform_rules import evaluate as evaluate
 
 pytestmark = pytest.mark.before_release
-TOPIC = "arn:aws:sns:us-east-1:123456789012:regrow-prod-alarms"
-STEPS = (
-    *("none", "replace", "restart=90  reboot=420 replace", "restart replace=5", "reboot=86400"),
-    *("reboot=00005", "reboot=4", "reboot=86401", "reboot=000420", "reboot=", "replace reboot"),
-    *("reboot reboot", "none replace", "reboot,replace", "rebootreplace", "Reboot", "repalce"),
-)
-NUMBERS = ("5", "0005", "4", "86400", "86401", "000060", "60s", "1.5", "1e2", "-1", "+7", "\u0665")
 OF_KIND = {
     kinds.REPAIR_STEPS: STEPS,
     kinds.LABELS: (
@@ -58,44 +48,6 @@ OF_KIND = {
     kinds.PROFILES: ("a b,c", "a/b", "a" * 128, "a" * 129, "a " * 299 + "aa", "a " * 300 + "a"),
     kinds.KMS_KEY: ("arn:aws:kms:x:1:key/a", "a", *(f"alias/{'a' * n}" for n in (250, 251))),
 }
-
-
-@pytest.fixture
-def evaluate(tmp_path):
-    """Return a function that gives an expression's value for each set of variables."""
-    api = ApiServer("https://10.0.0.10:6443", "YQ==")
-    cluster = ExistingCluster("prod", "v1.34.3", api, (), (), Network())
-    write_module(cluster, tmp_path, topic_arn=TOPIC)
-    write_variables(tmp_path, Variables({}))
-    module = tmp_path / "checked"
-    tofu = opentofu.OpenTofu(opentofu.ensure(), tmp_path, {"HOME": str(tmp_path)})
-
-    def evaluate(cases, expression="local.problems", files=("checks.tf",)):
-        shutil.rmtree(module, ignore_errors=True)
-        module.mkdir()
-        for name in (*files, "variables.tf", "chosen.tf", "variables.json", "rules.json"):
-            shutil.copy(tmp_path / MODULE / name, module)
-        written = f'jsondecode(file("{MODULE}/installation.json"))' if "alarms.tf" in files else 0
-        (module / "result.tf").write_text(
-            f'locals {{ written = {written} }}\noutput "result" {{ value = {expression} }}\n'
-        )
-        (tmp_path / "cases.json").write_text(json.dumps(cases))
-        given = {
-            name: f"${{try(local.cases[count.index].{name}, null)}}"
-            for name in {name for case in cases for name in case}
-        }
-        call = {"source": "./checked", "count": len(cases), "bucket": "code", **given}
-        main = {
-            "locals": {"cases": '${jsondecode(file("cases.json"))}'},
-            "module": {"case": call},
-            "output": {"all": {"value": "${jsonencode([for one in module.case : one.result])}"}},
-        }
-        (tmp_path / "main.tf.json").write_text(json.dumps(main))
-        tofu.run("get")
-        tofu.apply()
-        return json.loads(json.loads(tofu.run("output", "-json"))["all"]["value"])
-
-    return evaluate
 
 
 def refused(evaluate, variable, pairs):

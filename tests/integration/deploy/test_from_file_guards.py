@@ -8,7 +8,7 @@ from concurrent.futures import ThreadPoolExecutor
 import boto3
 import pytest
 
-from tests.integration.deploy.test_from_file import (
+from tests.integration.deploy.with_file import (
     FILE,
     HANDLER,
     OUTSIDE,

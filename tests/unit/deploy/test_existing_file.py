@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import re
-from pathlib import Path
 
 import pytest
 
@@ -11,17 +10,12 @@ from lab.paths import CHECKOUT
 from regrow.basics.errors import DeploymentError
 from regrow.basics.toml_lines import lines_of
 from regrow.cluster.file.cluster_spec import read_spec
-from regrow.cluster.file.existing_spec import ExistingSpec, is_existing, read_existing
+from regrow.cluster.file.existing_spec import is_existing
 from regrow.cluster.file.tag_fields import CONTROL_PLANE_TAGS, Stage
 from regrow.deploy.packaging.chalice_project import Network
+from tests.unit.deploy.existing_file import TOP, read
 
-TOP = 'name = "prod"\nexisting = true\n'
 PAGE = (CHECKOUT / "docs" / "existing-file.md").read_text()
-
-
-def read(folder: Path, text: str) -> ExistingSpec:
-    (folder / "prod.toml").write_text(text)
-    return read_existing(folder / "prod.toml")
 
 
 def test_the_manuals_example_is_read_as_the_manual_says(tmp_path, monkeypatch) -> None:

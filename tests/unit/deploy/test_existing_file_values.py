@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from regrow.basics.errors import DeploymentError
-from tests.unit.deploy.test_existing_file import TOP, read
+from tests.unit.deploy.existing_file import TOP, read
 
 RECEIVERS = ("email", "slack", "webhook", "pager")
 
