@@ -178,8 +178,8 @@ def _measure_functions(
     figures["pass, healthy"] = _invoke(cluster, "remediate", request)
     _silence(leases, [machine])
     unhealthy_pass = _invoke(cluster, "remediate", request)
-    figures["pass, doubtful, looks at all"] = unhealthy_pass
-    say(f"pass, doubtful: {unhealthy_pass}")
+    figures["pass, unhealthy, looks at all"] = unhealthy_pass
+    say(f"pass, unhealthy: {unhealthy_pass}")
     replayed.ended.add(machine)
     for name in ("pass, dead, 110 pods", "pass, awaiting the replacement"):
         figures[name] = _invoke(cluster, "remediate", request)
