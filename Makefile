@@ -6,7 +6,7 @@ DELAYS ?= instant
 WORLD ?= drill
 CONTROL_PLANES ?= 1
 WORKER_GROUPS ?= 1
-# KUBERNETES selects the version of local clusters: 1.34 or 1.37. ETCD selects their etcd (docs/local.md).
+# KUBERNETES selects the version of local clusters: 1.34 or 1.37. ETCD selects their etcd (docs/contributing/local.md).
 export KUBERNETES
 export ETCD
 # Python keeps all byte code in one folder.
@@ -69,7 +69,7 @@ machines: python
 	@$(CHOOSE) machines >/dev/null
 
 # For real machines, programs are compiled while Python packages are installed.
-drill: python ## lose a machine of a cluster and watch it heal; without root, the demo (DRILL=worker|missed|scale-in|spot|health|volume|…; docs/drills.md has them all)
+drill: python ## lose a machine of a cluster and watch it heal; without root, the demo (DRILL=worker|missed|scale-in|spot|health|volume|…; docs/contributing/drills.md has them all)
 	@if grep -q '^def test_$(subst -,_,$(DRILL))(' tests/light/test_drills.py || [ $(DRILL) = vsphere ]; \
 		then exec $(MAKE) --no-print-directory drill-$(DRILL); fi; \
 		world=$$($(CHOOSE) drill $(DRILL)) || exit; \

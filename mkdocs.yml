@@ -38,7 +38,7 @@ nav:
       - docs/choosing.md
       - docs/commands.md
       - docs/on-call.md
-      - docs/alerts.md
+      - docs/reference/alerts.md
       - docs/limitations.md
   - Runbooks:
       - docs/runbooks/stuck-case.md
@@ -66,20 +66,20 @@ nav:
       - docs/evidence.md
   - Reference:
       - CHANGELOG.md
-      - docs/settings.md
+      - docs/reference/settings.md
       - docs/all-limitations.md
-      - docs/resources.md
+      - docs/reference/resources.md
       - docs/monitoring.md
       - docs/upkeep.md
       - docs/kubeconfig.md
       - docs/security.md
       - SECURITY.md
       - docs/joining.md
-      - docs/rights.md
+      - docs/reference/rights.md
       - docs/installer-permissions.md
-      - docs/calls.md
+      - docs/reference/calls.md
       - tools/bench/README.md
-      - docs/promises.md
+      - docs/contributing/promises.md
       - events/README.md
   - How it works:
       - docs/how-it-works/overview.md
@@ -100,8 +100,8 @@ nav:
       - docs/how-it-works/events-and-sweep.md
   - Develop:
       - CONTRIBUTING.md
-      - docs/architecture.md
+      - docs/contributing/architecture.md
       - docs/demo.md
-      - docs/local.md
-      - docs/drills.md
-      - docs/testing.md
+      - docs/contributing/local.md
+      - docs/contributing/drills.md
+      - docs/contributing/testing.md

@@ -81,7 +81,7 @@ COST = (
     "For 100 machines, Regrow costs about 15 USD a month, or about 24 USD with its agents on the "
     "machines. The setting REGROW_MONITORING=minimal lowers that."
 )
-"""docs/calls.md has the method."""
+"""docs/reference/calls.md has the method."""
 _MEMORY_REFUSED = re.compile(r"(?i)memorySize.*?less\s+than\s+or\s+equal\s+to\s+([0-9]+)")
 NO_RECEIVER = "You have named no receiver, so nobody will get alerts."
 

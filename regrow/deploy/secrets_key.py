@@ -47,7 +47,7 @@ _CHOOSE_NONE = f'use --kms-key {NONE}, or kms_key = "{NONE}" in the cluster file
 _UNTRIED = (
     "Warning: Regrow cannot try the key with each of its roles. Machines can join only if the "
     "key's policy and the roles' permissions boundary allow all that "
-    "`regrow runbook docs/rights.md` lists for KMS. "
+    "`regrow runbook docs/reference/rights.md` lists for KMS. "
     f"If they do not, choose the key `{NONE}`"
 )
 
@@ -337,7 +337,7 @@ class SecretsKey:
             raise DeploymentError(
                 f"the functions cannot use the KMS key {self.key}, so the encryption stays as it "
                 "is. The key's policy and the roles' permissions boundary must allow what "
-                f"`regrow runbook docs/rights.md` lists for KMS: {excerpt(reason, 600)}"
+                f"`regrow runbook docs/reference/rights.md` lists for KMS: {excerpt(reason, 600)}"
             )
 
 

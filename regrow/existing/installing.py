@@ -408,7 +408,7 @@ def _unreachable(problem: str, kind: FailureKind, cluster: ExistingCluster) -> s
     if kind is FailureKind.KEY_UNUSABLE:
         return (
             f"Regrow is installed, but {problem}\nThe key's policy and the roles' permissions "
-            "boundary must allow what `regrow runbook docs/rights.md` lists for KMS. "
+            "boundary must allow what `regrow runbook docs/reference/rights.md` lists for KMS. "
             "To go without the key: " + follow_up("regrow", "install", "--kms-key", "none")
         )
     place = "outside of a VPC"

@@ -287,7 +287,7 @@ class ClusterFile:
     def _settings(self) -> Lines:
         cluster = self.cluster
         chosen = cluster.previous.settings
-        yield "# `regrow runbook docs/settings.md` lists all settings."
+        yield "# `regrow runbook docs/reference/settings.md` lists all settings."
         yield "[settings]"
         for name, value in sorted(chosen.items()):
             if name in ONLY_IF_CREATED:

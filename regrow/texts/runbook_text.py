@@ -27,7 +27,7 @@ def pages() -> dict[str, Path]:
 
 def alerts() -> dict[str, list[str]]:
     """Return for each alert when it is sent, its urgency and the next step."""
-    table = (PROJECT / "docs/alerts.md").read_text().partition("## All alerts")[2]
+    table = (PROJECT / "docs/reference/alerts.md").read_text().partition("## All alerts")[2]
     rows = re.findall(r"^\| `([a-z-]+)` \| (.*) \|$", table, re.MULTILINE)
     return {name: cells.split(" | ") for name, cells in rows if name != "alert"}
 
@@ -42,7 +42,7 @@ def listing(names: Mapping[str, Sequence[str]]) -> str:
 def about_alert(name: str) -> str:
     when, urgency, step = alerts()[name]
     lines = [f"Regrow sends it when {when}.", f"Urgency: {urgency}", f"Next step: {step}"]
-    return entry(name, lines, "docs/alerts.md")
+    return entry(name, lines, "docs/reference/alerts.md")
 
 
 def entry(name: str, lines: Sequence[str], page: str) -> str:

@@ -132,7 +132,7 @@ def test_minimal_monitoring_in_the_file_lowers_the_estimate():
 
 
 def test_the_cost_of_regrow_is_within_a_tenth_of_the_manuals():
-    manual = (PROJECT / "docs" / "calls.md").read_text()
+    manual = (PROJECT / "docs/reference/calls.md").read_text()
 
     def row(title: str) -> list[str]:
         (line,) = (line for line in manual.splitlines() if line.startswith(f"| {title} |"))

@@ -42,8 +42,8 @@ def accepted() -> Json:
 
 
 def documented() -> Iterator[tuple[str, str, str]]:
-    """Yield name, default and description of each setting in docs/settings.md."""
-    for names, defaults, text in ROW.findall(Path("docs", "settings.md").read_text()):
+    """Yield name, default and description of each setting in docs/reference/settings.md."""
+    for names, defaults, text in ROW.findall(Path("docs/reference/settings.md").read_text()):
         every = NAME.findall(names)
         values = defaults.split(", ") if len(every) > 1 else [defaults]
         for name, default in zip(every, values, strict=True):

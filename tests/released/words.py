@@ -27,7 +27,7 @@ def words() -> Json:
     """Return the documented names, metrics and alerts."""
     names, metrics = written_out()
     limits = json.loads(Path("infra", "node", "limits.json").read_text())
-    table = Path("docs", "alerts.md").read_text().partition("| `alert` |")[2]
+    table = Path("docs/reference/alerts.md").read_text().partition("| `alert` |")[2]
     return {
         "names": shown(names),
         "metrics": shown(metrics),

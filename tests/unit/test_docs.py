@@ -123,7 +123,7 @@ def test_every_make_command_has_its_target_and_its_drill(arguments):
 
 
 def test_the_page_of_drills_lists_every_drill_and_no_other():
-    page = (CHECKOUT / "docs" / "drills.md").read_text()
+    page = (CHECKOUT / "docs/contributing/drills.md").read_text()
     assert set(re.findall(r"^\| `([a-z-]+)` \|", page, re.MULTILINE)) == DRILLS
 
 

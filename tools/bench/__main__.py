@@ -138,7 +138,7 @@ def _parser() -> argparse.ArgumentParser:
         "--outage", action="append", choices=outages.NAMES, help="measure only this outage"
     )
     parser.add_argument(
-        "--calls", action="store_true", help="count calls, price a month, and write docs/calls.md"
+        "--calls", action="store_true", help="count calls, price a month, and write their page"
     )
     parser.add_argument("--memory", action="store_true", help="take the memory's figures only")
     parser.add_argument("--storm", action="store_true", help="take the storm's figures only")

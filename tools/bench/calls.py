@@ -56,7 +56,7 @@ Play = Callable[[Cluster], None]
 class Case:
     """One kind of case.
 
-    - `name` is its column in docs/calls.md, and `about` explains it there.
+    - `name` is its column in docs/reference/calls.md, and `about` explains it there.
     - `play` causes the case. It need not wait until Regrow is done.
     - `groundwork` prepares the cluster for the case and restores it afterwards.
     """

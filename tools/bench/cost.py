@@ -182,7 +182,7 @@ def fixed_usd(*, alarms: int, always_metrics: int, other_metrics: int, listed: P
     only cases send. AWS charges for a metric only in the hours in which it is sent. The other
     metrics therefore cost at most this much.
 
-    The keys of the result name the parts in docs/calls.md. The amounts are rounded to cents.
+    The keys of the result name the parts in the manual. The amounts are rounded to cents.
     """
     fixed_prices = listed["fixed"]
     alarm_usd = fixed_prices["alarm"]["usd"]

@@ -1,4 +1,4 @@
-"""Write docs/calls.md, which lists all API calls with their reasons, and the cost of a month.
+"""Write docs/reference/calls.md: all API calls with their reasons, and the cost of a month.
 
 `figures` turns the counts into JSON data, which is also stored in figures.json. `page` makes the
 text from the stored figures and from the descriptions of the `CASES`.
@@ -43,7 +43,7 @@ from tools.bench.counting import CHECKS, IDLE, MARKING, Called, Metric, Tallies,
 from tools.bench.reasons import reason_of
 from tools.bench.stored import load
 
-DOCS = CHECKOUT / "docs" / "calls.md"
+DOCS = CHECKOUT / "docs/reference/calls.md"
 EVENTS_A_MONTH = 10 * 30
 """The priced month has 30 days with ten cases each."""
 SHAPES = (
@@ -181,7 +181,7 @@ def _as_data(tally: Tally) -> Figures:
 
 
 def page(stored: Figures) -> Iterator[str]:
-    """Yield the lines of docs/calls.md. `stored` is all of figures.json."""
+    """Yield the lines of docs/reference/calls.md. `stored` is all of figures.json."""
     results = stored["calls"]
     cases = results["cases"]
     yield from _introduction(results["delays"], cases)

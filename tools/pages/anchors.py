@@ -6,7 +6,7 @@ import re
 from typing import Any
 
 _ENTRIES = {
-    "docs/alerts.md": ("## All alerts", r"^(\| )(`(?!alert`)([a-z-]+)`)"),
+    "docs/reference/alerts.md": ("## All alerts", r"^(\| )(`(?!alert`)([a-z-]+)`)"),
     "docs/monitoring.md": ("## The thresholds", r"^(- )(\*\*`(\w+)`)"),
 }
 """For each page, the heading above its entries, and how an entry begins."""

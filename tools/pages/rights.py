@@ -1,4 +1,4 @@
-"""`python -m tools.pages.rights` writes docs/rights.md, the tables of all permissions.
+"""`python -m tools.pages.rights` writes docs/reference/rights.md, the tables of all permissions.
 
 It reads them from the templates and manifests.
 """
@@ -15,7 +15,7 @@ import yaml
 from lab.paths import CHECKOUT
 from regrow.aws.template_files import resources
 
-PAGE = CHECKOUT / "docs" / "rights.md"
+PAGE = CHECKOUT / "docs/reference/rights.md"
 """`main` overwrites this file, so edits by hand are lost."""
 _INFRA = CHECKOUT / "infra"
 _KUBERNETES = _INFRA / "kubernetes"
@@ -307,7 +307,7 @@ def _namespace(manifest: Mapping[str, Any]) -> str:
 
 
 def main() -> int:
-    """Overwrite docs/rights.md, and return the exit code."""
+    """Overwrite docs/reference/rights.md, and return the exit code."""
     PAGE.write_text(page())
     print(f"written: {PAGE}", file=sys.stderr)
     return 0

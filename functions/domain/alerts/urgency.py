@@ -1,6 +1,6 @@
 """How urgent each alert and each alarm is, and which incident it opens in a pager.
 
-This table decides the attribute `urgency`, what pages, and the rows of docs/alerts.md. An alert or
+This table decides the attribute `urgency`, what pages, and the rows of the manual. An alert or
 alarm that it does not name can wait for the morning.
 """
 

@@ -32,7 +32,7 @@ class Item:
 
 
 def regrow_usd(*, machines: int, groups: int, minimal: bool = False) -> float:
-    """Return the cost of Regrow without its KMS key: a line through the bills of docs/calls.md."""
+    """Return the cost of Regrow without its KMS key: a line through the manual's bills."""
     fixed_usd = 6.65 if minimal else 12.40 + 3.10 * groups
     return fixed_usd + 0.032 * machines
 

@@ -1,7 +1,7 @@
 """What Regrow must not destroy: the only copy of data, a serving pod, a machine of a dark zone.
 
 These rules judge by what is true in the world, and never ask the gate. What AWS, the autoscaler or
-a person decides is not Regrow's choice. docs/testing.md lists each exception.
+a person decides is not Regrow's choice. docs/contributing/testing.md lists each exception.
 """
 
 from __future__ import annotations

@@ -141,9 +141,9 @@ def test_a_new_folder_or_a_marker_can_leave_a_test_without_a_tier(file, text, ti
 @pytest.mark.parametrize(
     ("part", "page"),
     [
-        ("quick_units", "docs/settings.md"),
+        ("quick_units", "docs/reference/settings.md"),
         ("rare_faults", "docs/existing-cluster.md"),
-        ("released", "docs/settings.md"),
+        ("released", "docs/reference/settings.md"),
         ("drill-recipes", "docs/workloads.md"),
         ("drill-own-no-survivor", "docs/runbooks/etcd.md"),
     ],

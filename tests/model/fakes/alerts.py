@@ -13,7 +13,7 @@ from functions.domain.alerts.messages import (
 )
 from tests.model.fakes.service import FakeService
 
-ALERTS_PAGE = Path(__file__).parents[3] / "docs" / "alerts.md"
+ALERTS_PAGE = Path(__file__).parents[3] / "docs/reference/alerts.md"
 ALERT_NAMES = {
     name
     for row in re.findall(

@@ -75,16 +75,19 @@ ON_PAGE_OF_FIGURES = [
 TEXTS = [
     *(("tools/bench/README.md", text) for text in ON_PAGE_OF_FIGURES),
     (
-        "docs/promises.md",
+        "docs/contributing/promises.md",
         "1 alert after <simulations/zone falls silent/alert_after_threshold_s> s",
     ),
     (
-        "docs/promises.md",
+        "docs/contributing/promises.md",
         "<simulations/flapping/acts> actions in <simulations/flapping/hours> hours",
     ),
-    ("docs/promises.md", "last after <simulations/events dropped/found_after_s_at_most> s"),
     (
-        "docs/promises.md",
+        "docs/contributing/promises.md",
+        "last after <simulations/events dropped/found_after_s_at_most> s",
+    ),
+    (
+        "docs/contributing/promises.md",
         "replaced after <simulations/zone falls silent/left_over_is_gone_after_s> s",
     ),
 ]

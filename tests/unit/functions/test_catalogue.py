@@ -32,13 +32,13 @@ def test_the_catalogue_has_every_setting_with_its_default() -> None:
 
 def test_the_manual_has_every_setting_with_the_default_of_its_row() -> None:
     page = {}
-    text = (CHECKOUT / "docs/settings.md").read_text()
+    text = (CHECKOUT / "docs/reference/settings.md").read_text()
     # A row of the page may have several settings.
     for names, defaults in re.findall(r"^\| (`REGROW_[^|]*)\|([^|]*)\|", text, re.MULTILINE):
         for name, default in zip(names.split(","), defaults.strip().split(", "), strict=True):
             page[name.strip(" `")] = "" if default in NO_DEFAULT else default
     rows = {name: one.default for one in SETTINGS for name in names_of(one.name)}
-    assert page == rows, "docs/settings.md (left) must follow functions/setting_defaults.py (right)"
+    assert page == rows, "the page (left) must follow functions/setting_defaults.py (right)"
 
 
 def test_the_defaults_of_the_tags_repair_as_a_group_without_tags() -> None:
