@@ -14,7 +14,7 @@ import click
 from click.core import ParameterSource
 
 from functions.domain.objects.printable import printable
-from regrow.commands.options import in_an_account
+from regrow.commands.options import in_an_account, with_output
 from regrow.errors import NotReadError
 from regrow.installation import Account
 
@@ -43,7 +43,7 @@ _DIRECT_WITHIN_S = 3.0
 @click.option("--port", type=click.IntRange(1024, 65535), help="Use a tunnel on this local port.")
 @click.option("--close", is_flag=True, help="Close the tunnel, and delete the key.")
 @click.option("--for-kubectl", "account_id", hidden=True)
-@click.option("-o", "--output", type=click.Choice(["table", "json"]), default="table")
+@with_output
 @in_an_account
 def connect(
     account: Account,

@@ -26,7 +26,11 @@ def drill(
     wait: bool,
     html: Path | None,
 ) -> None:
-    """Terminate a worker without a shutdown, to see the cluster heal."""
+    """Terminate a worker without a shutdown, to see the cluster heal.
+
+    Regrow takes no snapshots of its disks. Without MACHINE, it chooses a worker without local
+    volumes.
+    """
     request = {"do": "drill"}
     if machine:
         request["machine"] = machine

@@ -8,7 +8,7 @@ from datetime import UTC, datetime
 import click
 
 from regrow.asking import Confirmation, ask_first
-from regrow.commands.options import account_rules, in_an_account
+from regrow.commands.options import account_rules, in_an_account, with_output
 from regrow.errors import deployment_errors
 from regrow.installation import Account
 
@@ -40,7 +40,7 @@ _MIRROR = "A mirror: a line of sources.list without `deb`, or a baseurl of dnf."
     help="A further container image to include, such as one of the pod network.",
 )
 @click.option("--new-image", is_flag=True, help="Build even if the image exists, for its updates.")
-@click.option("-o", "--output", type=click.Choice(["table", "json"]), default="table")
+@with_output
 @account_rules
 @ask_first
 @in_an_account

@@ -128,7 +128,7 @@ def of_a_cluster(command: Callable[..., None], *, repeats: bool = False) -> Call
 
     options = (
         _local,
-        click.option("-o", "--output", type=click.Choice(["table", "json"]), default="table"),
+        with_output,
         _profile_option(multiple=repeats),
         _region_option(multiple=repeats),
         click.option(
@@ -178,7 +178,13 @@ with_html = click.option(
 
 with_file = click.argument("file", type=click.Path(exists=True, dir_okay=False, path_type=Path))
 """Adds the argument FILE, the description of a cluster, to a command."""
-with_output = click.option("-o", "--output", type=click.Choice(["table", "json"]), default="table")
+with_output = click.option(
+    "-o",
+    "--output",
+    type=click.Choice(["table", "json"]),
+    default="table",
+    help="Print text for people, or JSON.",
+)
 """Adds the option --output to a command that has no `Target`."""
 with_build_dir = click.option(
     "--build-dir",

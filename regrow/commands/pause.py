@@ -14,7 +14,9 @@ from regrow.texts import acting_text
 
 @click.command()
 @click.argument("what", required=False)
-@click.option("--for", "duration", default="60m", help="How long, such as 30m, 2h or 1d.")
+@click.option(
+    "--for", "duration", default="60m", help="How long, such as 30m, 2h or 1d. At most 7d."
+)
 @click.option(
     "--reason", required=True, help="Why, in at most 500 characters. The operator on call reads it."
 )
@@ -23,7 +25,10 @@ from regrow.texts import acting_text
 def pause(
     target: Target, what: str | None, duration: str, reason: str, confirmation: Confirmation
 ) -> None:
-    """Leave the cluster, a group or a machine alone for some time."""
+    """Leave the cluster, a group or a machine alone for some time.
+
+    WHAT is a group or a machine. Without it, the pause is for the whole cluster.
+    """
     minutes = minutes_of(duration)
     request = {"do": "pause", "minutes": minutes, "reason": reason}
     if what:

@@ -13,7 +13,7 @@ import click
 
 from functions.domain.objects.printable import quoted
 from regrow.basics.advice import follow_up
-from regrow.commands.options import in_an_account
+from regrow.commands.options import in_an_account, with_output
 from regrow.errors import deployment_errors
 from regrow.installation import Account
 
@@ -54,7 +54,7 @@ def _shared_options(command: Callable[..., None]) -> Callable[..., None]:
             type=click.Path(file_okay=False, path_type=Path),
             help="Write each policy to a file, and print the commands that create them.",
         ),
-        click.option("-o", "--output", type=click.Choice(["table", "json"]), default="table"),
+        with_output,
     )
     command = in_an_account(command)
     for option in reversed(options):

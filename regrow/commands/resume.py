@@ -17,7 +17,10 @@ from regrow.texts import acting_text
 @ask_first
 @of_a_cluster
 def resume(target: Target, what: str | None, confirmation: Confirmation) -> None:
-    """End a pause."""
+    """End a pause.
+
+    WHAT is the group or the machine that you have paused. Without it, end the cluster's pause.
+    """
     request = {"do": "resume"}
     if what:
         request["of"] = what

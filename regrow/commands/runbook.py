@@ -8,7 +8,6 @@ from typing import TYPE_CHECKING
 
 import click
 
-from functions.domain.alerts.urgency import urgency_of
 from functions.domain.objects.printable import quoted
 from regrow.commands.options import completing
 
@@ -39,7 +38,7 @@ def runbook(name: str | None) -> None:
 
     NAME may also be a page of the manual, such as docs/images.md.
     """
-    from regrow.texts.runbook_text import about_alert, alerts, listing, pages, runbooks
+    from regrow.texts.runbook_text import about_alert, alerts, listing, page_at, runbooks
 
     if name is None:
         # Programs read one name from each line.
@@ -50,7 +49,7 @@ def runbook(name: str | None) -> None:
         click.echo_via_pager(about_alert(name))
     elif limit := _alarm_named(name):
         click.echo_via_pager(_about_alarm(limit))
-    elif page := pages().get(name.partition("#")[0]):
+    elif page := page_at(name.partition("#")[0]):
         click.echo_via_pager(page.read_text())
     else:
         raise click.ClickException(
@@ -71,13 +70,8 @@ def _alarm_named(name: str) -> Limit | None:
 def _about_alarm(limit: Limit) -> str:
     from regrow.texts.runbook_text import entry
 
-    lines = [
-        f"By default, this CloudWatch alarm fires when {limit.name} is {limit.text}.",
-        limit.because,
-        f"Urgency: {urgency_of(limit.name).value}",
-        f"Next step: {limit.do}",
-    ]
-    return entry(limit.name, lines, "docs/monitoring.md")
+    when = f"By default, this CloudWatch alarm fires when {limit.name} is {limit.text}."
+    return entry(limit.name, f"{when}\n{limit.because}", limit.do, "alarms.md")
 
 
 def _suggestion(name: str) -> str:

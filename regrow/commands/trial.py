@@ -9,7 +9,13 @@ import click
 
 from functions.domain.objects.printable import quoted
 from regrow.asking import Confirmation, ask_first
-from regrow.commands.options import account_rules, completing, in_an_account, with_its_folder
+from regrow.commands.options import (
+    account_rules,
+    completing,
+    in_an_account,
+    with_its_folder,
+    with_output,
+)
 from regrow.installation import Account
 
 
@@ -45,7 +51,7 @@ def _scenes() -> list[str]:
     help="The file of the report. Default: regrow-trial-….html in this folder.",
 )
 @click.option("--remove", is_flag=True, help="Only remove what earlier trials have left.")
-@click.option("-o", "--output", type=click.Choice(["table", "json"]), default="table")
+@with_output
 @account_rules
 @ask_first
 @in_an_account

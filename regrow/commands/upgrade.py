@@ -8,14 +8,14 @@ from pathlib import Path
 import click
 
 from regrow.asking import Confirmation, ask_first
-from regrow.commands.options import in_an_account
+from regrow.commands.options import in_an_account, with_output
 from regrow.errors import deployment_errors
 from regrow.installation import Account, require_installation
 
 
 @click.command()
 @click.argument("file", type=click.Path(exists=True, dir_okay=False, path_type=Path))
-@click.option("-o", "--output", type=click.Choice(["table", "json"]), default="table")
+@with_output
 @ask_first
 @in_an_account
 def upgrade(account: Account, file: Path, output: str, confirmation: Confirmation) -> None:

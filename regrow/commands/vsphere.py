@@ -17,7 +17,7 @@ import click
 
 from functions.domain.objects.printable import printable
 from functions.errors import ConfigurationError, RegrowError
-from regrow.commands.options import with_context
+from regrow.commands.options import with_context, with_output
 from regrow.errors import IN_TROUBLE, NOT_READ, UserMustActError
 
 if TYPE_CHECKING:
@@ -93,7 +93,7 @@ def vsphere(running: click.Context, /, *, heal: bool, repair: bool, **connection
 
 @vsphere.command()
 @_with_connection
-@click.option("-o", "--output", type=click.Choice(["table", "json"]), default="table")
+@with_output
 @click.pass_context
 def status(running: click.Context, /, output: str, **connection: Any) -> None:
     """Show each Node that is not healthy, and what Regrow would do. This only reads.

@@ -1,35 +1,54 @@
-"""The run-books, and what the manual says about each alert."""
+"""Find the runbooks, the pages of the manual, and the entry of each alert."""
 
 from __future__ import annotations
 
+import posixpath
 import re
 import textwrap
+import tomllib
 from collections.abc import Mapping, Sequence
+from functools import cache
 from pathlib import Path
+from typing import NamedTuple
 
+from functions.domain.alerts.urgency import urgency_of
 from regrow import PROJECT
 
+_REFERENCE = "docs/reference"
 _LINK = re.compile(r"\[([^]]*)]\(([^)]*)\)")
 _HOW_TO_READ = """\
 To read one: regrow runbook NAME
 To read a page of the manual, give its path: regrow runbook docs/index.md"""
 
 
+class AlertEntry(NamedTuple):
+    when: str
+    next_step: str
+
+
 def runbooks() -> dict[str, Path]:
     return {file.stem: file for file in sorted((PROJECT / "docs/runbooks").glob("*.md"))}
 
 
-def pages() -> dict[str, Path]:
-    """Return the files that messages name, by their paths in the project."""
-    files = [*(PROJECT / "docs").rglob("*.md"), PROJECT / "infra/cluster/example.toml"]
-    return {file.relative_to(PROJECT).as_posix(): file for file in files}
+def page_at(path: str, project: Path = PROJECT) -> Path | None:
+    """Return the file that a message names by its path in the project.
+
+    Stored alerts outlast the manual's layout, so a page in another folder is found by its name.
+    """
+    files = [*sorted((project / "docs").rglob("*.md")), project / "infra/cluster/example.toml"]
+    named = [file for file in files if file.name == posixpath.basename(path)]
+    for_contributors = project / "docs/contributing"
+    return min(
+        named,
+        key=lambda file: (file != project / path, file.is_relative_to(for_contributors)),
+        default=None,
+    )
 
 
-def alerts() -> dict[str, list[str]]:
-    """Return for each alert when it is sent, its urgency and the next step."""
-    table = (PROJECT / "docs/reference/alerts.md").read_text().partition("## All alerts")[2]
-    rows = re.findall(r"^\| `([a-z-]+)` \| (.*) \|$", table, re.MULTILINE)
-    return {name: cells.split(" | ") for name, cells in rows if name != "alert"}
+@cache
+def alerts() -> Mapping[str, AlertEntry]:
+    entries = tomllib.loads(Path(__file__).with_name("alerts.toml").read_text(encoding="utf-8"))
+    return {name: AlertEntry(**entries[name]) for name in sorted(entries)}
 
 
 def listing(names: Mapping[str, Sequence[str]]) -> str:
@@ -40,20 +59,27 @@ def listing(names: Mapping[str, Sequence[str]]) -> str:
 
 
 def about_alert(name: str) -> str:
-    when, urgency, step = alerts()[name]
-    lines = [f"Regrow sends it when {when}.", f"Urgency: {urgency}", f"Next step: {step}"]
-    return entry(name, lines, "docs/reference/alerts.md")
+    when, next_step = alerts()[name]
+    return entry(name, f"Regrow sends it when {when}.", next_step, "alerts.md")
 
 
-def entry(name: str, lines: Sequence[str], page: str) -> str:
-    """Return the lines about an alert or an alarm, and its anchor on the manual's page.
+def entry(name: str, meaning: str, next_step: str, page: str) -> str:
+    """Return the text about an alert or an alarm, and its anchor on a page of the reference.
 
-    If the lines lead to a runbook or to a section of one, that follows.
+    If the text leads to a runbook or to a section of one, that follows.
     """
-    text = "\n".join([f"# {name}\n", *lines, f"In the manual: {page}#{name}"])
-    found = re.search(r"\(runbooks/([a-z-]+)\.md#?([a-z0-9-]*)\)", text)
+    text = (
+        f"# {name}\n\n{meaning}\nUrgency: {urgency_of(name).value}\nNext step: {next_step}\n"
+        f"In the manual: {_REFERENCE}/{page}#{name}"
+    )
+    text = _LINK.sub(_with_path, text)
+    found = re.search(r"\(docs/runbooks/([a-z-]+)\.md#?([a-z0-9-]*)\)", text)
     section = _section(runbooks()[found[1]].read_text(), found[2]) if found else ""
-    return "\n\n".join([_LINK.sub(r"\1 (docs/\2)", text), section]).rstrip()
+    return f"{text}\n\n{section}".rstrip()
+
+
+def _with_path(link: re.Match[str]) -> str:
+    return f"{link[1]} ({posixpath.normpath(f'{_REFERENCE}/{link[2]}')})"
 
 
 def _section(page: str, anchor: str) -> str:

@@ -6,25 +6,27 @@ import pytest
 from click.shell_completion import ShellComplete
 from click.testing import CliRunner
 
+from functions.domain.alerts.urgency import urgency_of
 from lab.paths import CHECKOUT
 from regrow.cli import main
 from regrow.deploy.monitoring.limits import read_limits
 from regrow.deploy.monitoring.template import alarm_name
-from regrow.texts.runbook_text import alerts, runbooks
-from tests.model.fakes.alerts import ALERT_NAMES
-from tools.pages.anchors import with_anchors
+from regrow.texts.runbook_text import alerts, page_at, runbooks
 
 
 def runbook(*arguments):
     return CliRunner().invoke(main, ["runbook", *arguments])
 
 
-def test_each_alert_has_an_urgency_and_a_next_step():
-    assert alerts().keys() == ALERT_NAMES - {"alert"}
+def test_each_alert_has_an_urgency_and_a_next_step_and_leads_to_pages_that_open():
     assert alerts().keys().isdisjoint(runbooks())
-    for name, (_, urgency, step) in alerts().items():
-        assert urgency in ("now", "today", "soon", "none") and step, name
-        assert f"Urgency: {urgency}" in runbook(name).stdout
+    paths = set()
+    for name in alerts():
+        entry = runbook(name).stdout.partition("In the manual")[0]
+        assert f"Urgency: {urgency_of(name).value}\nNext step: " in entry
+        paths.update(re.findall(r"\((\S+\.md)", entry))
+    assert {"docs/runbooks/etcd.md", "docs/upkeep.md"} <= paths
+    assert [path for path in paths if not (CHECKOUT / path).exists()] == []
 
 
 def test_each_alarm_is_found_by_each_of_its_names():
@@ -39,10 +41,10 @@ def test_each_alarm_is_found_by_each_of_its_names():
 def test_each_alert_and_alarm_is_listed_and_has_an_anchor_in_the_manual():
     listed = runbook().stdout.split()
     assert set(runbooks()) <= set(listed)
-    for name in [*ALERT_NAMES - {"alert"}, *(limit.name for limit in read_limits())]:
+    for name in [*alerts(), *(limit.name for limit in read_limits())]:
         assert name in listed
         ((page, anchor),) = re.findall(r"In the manual: (.*)#(.*)", runbook(name).stdout)
-        assert with_anchors(page, (CHECKOUT / page).read_text()).count(f'id="{anchor}"') == 1
+        assert (CHECKOUT / page).read_text().count(f'id="{anchor}"') == 1
 
 
 def test_an_unknown_name_is_not_taken_for_another_problem():
@@ -59,8 +61,32 @@ def test_each_file_that_a_message_names_is_shown():
     assert {"docs/images.md", "infra/cluster/example.toml"} <= paths
     for path in paths:
         assert runbook(path).stdout.rstrip() == (CHECKOUT / path).read_text().rstrip()
-    assert "## The thresholds" in runbook("docs/monitoring.md#Sweeps").stdout
     assert runbook("docs/../README.md").exit_code == 1
+
+
+@pytest.mark.parametrize(
+    "path",
+    [
+        "docs/alerts.md#stuck",
+        "docs/calls.md",
+        "docs/how-it-works/places.md",
+        "docs/monitoring.md#Sweeps",
+        "docs/rights.md",
+        "docs/settings.md",
+    ],
+)
+def test_a_page_that_an_earlier_message_names_is_still_shown(path):
+    assert runbook(path).stdout.startswith("# ")
+
+
+def test_of_pages_with_one_name_the_exact_path_wins_and_then_the_page_for_users(tmp_path):
+    for_users, note = "docs/reference/drains.md", "docs/contributing/design/drains.md"
+    for path in (for_users, note):
+        (tmp_path / path).parent.mkdir(parents=True)
+        (tmp_path / path).touch()
+    assert page_at(note, tmp_path) == tmp_path / note
+    assert page_at("docs/drains.md", tmp_path) == tmp_path / for_users
+    assert page_at("docs/drain.md", tmp_path) is None
 
 
 def test_an_alert_shows_only_its_section_of_a_run_book():

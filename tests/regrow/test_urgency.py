@@ -3,7 +3,7 @@
 import json
 import re
 
-from functions.domain.alerts.urgency import INCIDENTS, URGENT_ALARMS, Urgency, urgency_of
+from functions.domain.alerts.urgency import INCIDENTS, URGENT_ALARMS
 from regrow import PROJECT
 from regrow.deploy.monitoring.limits import read_limits
 from regrow.deploy.monitoring.template import template
@@ -12,10 +12,8 @@ from regrow.texts.runbook_text import alerts
 TOPIC = "arn:aws:sns:us-east-1:123456789012:regrow-mine-alarms"
 
 
-def test_each_alert_has_the_urgency_that_the_manual_names():
-    in_manual = {name: row[1] for name, row in alerts().items()}
-    assert {name: urgency_of(name).value for name in in_manual} == in_manual
-    assert set(in_manual.values()) == {urgency.value for urgency in Urgency}
+def test_only_an_alert_with_a_next_step_pages():
+    assert {name for one in INCIDENTS for name in one.alerts} <= alerts().keys()
 
 
 def test_the_page_for_the_person_on_call_lists_each_incident_with_its_alerts():

@@ -2,15 +2,11 @@
 
 from __future__ import annotations
 
-import re
-from collections.abc import Iterator
-from pathlib import Path
-
+from functions.setting_defaults import ALL
 from functions.settings import Settings
+from functions.stored_names import names_of
 from tests.released.kubernetes_api import Json
 
-ROW = re.compile(r"^\| (`REGROW_[^|]*) \| ([^|]*) \| (.*) \|$", re.MULTILINE)
-NAME = re.compile(r"REGROW_[A-Z_]+")
 REQUIRED = {
     "REGROW_CLUSTER": "drill",
     "REGROW_PASS_QUEUE_URL": "https://queues.test/pass",
@@ -29,25 +25,15 @@ LISTS = ("none", "replace", "restart=90 reboot=180 replace", "app=web,example.co
 
 
 def defaults() -> Json:
-    """Return the documented defaults. test_catalogue.py compares them with the code."""
-    return {name: {"default": default} for name, default, _ in documented()}
+    """Return the defaults as the reference shows them."""
+    return {name: {"default": row.shown_default} for row in ALL for name in names_of(row.name)}
 
 
 def accepted() -> Json:
-    """Return values that each documented setting accepts, which users may have stored."""
-    rows = list(documented())
-    quoted = {word for _, _, text in rows for word in re.findall("`([^`]+)`", text)}
-    values = sorted({*map(str, NUMBERS), *LISTS, *quoted, *(default for _, default, _ in rows)})
-    return {name: {"takes": [one for one in values if takes(name, one)]} for name, _, _ in rows}
-
-
-def documented() -> Iterator[tuple[str, str, str]]:
-    """Yield name, default and description of each setting in docs/reference/settings.md."""
-    for names, defaults, text in ROW.findall(Path("docs/reference/settings.md").read_text()):
-        every = NAME.findall(names)
-        values = defaults.split(", ") if len(every) > 1 else [defaults]
-        for name, default in zip(every, values, strict=True):
-            yield name, default, text
+    """Return values that each setting accepts, which users may have stored."""
+    of_rows = {value for row in ALL for value in (*row.kind.samples, row.default_text) if value}
+    values = sorted({*map(str, NUMBERS), *LISTS, *of_rows})
+    return {name: {"takes": [one for one in values if takes(name, one)]} for name in defaults()}
 
 
 def takes(name: str, value: str) -> bool:

@@ -25,7 +25,7 @@ from tests.released.record import FORMATS, INPUTS, INTERFACES, recorded_by, reco
 from tests.released.renamed import renamed
 from tests.released.scenes import SCENES
 from tests.released.settings import is_known, takes
-from tests.released.user_docs import shown, shown_json
+from tests.released.user_docs import shown, shown_json, stable_fields, user_pages
 
 CHECKOUT = Path(__file__).parents[2]
 
@@ -128,6 +128,13 @@ def test_only_what_the_user_docs_show_is_an_interface():
     assert shown(["make create", "make mutation", "make cre"]) == ["make create"]
     paths = [".", ".alerts[]", ".outdated: boolean", ".facts.outdated", ".in_flight"]
     assert shown_json(paths) == paths[:3]
+
+
+def test_the_next_release_records_the_stable_fields_and_no_page_for_contributors():
+    pages = user_pages((CHECKOUT / "mkdocs.yml").read_text())
+    assert "docs/reference/settings.md" in pages and "CONTRIBUTING.md" not in pages
+    rows = "| **`alerts`** | list | as in `-o json` |\n| `held` | string | the `reason` |"
+    assert stable_fields({"docs/reference/json.md": rows}) == {"alerts"}
 
 
 def test_an_addition_is_no_difference_unless_it_is_required():

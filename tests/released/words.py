@@ -10,6 +10,7 @@ from functools import cache
 from pathlib import Path
 
 from infra.node.agent.prometheus import metric_name
+from regrow.texts.runbook_text import alerts
 from tests.released.kubernetes_api import Json
 from tests.released.user_docs import shown
 
@@ -27,7 +28,6 @@ def words() -> Json:
     """Return the documented names, metrics and alerts."""
     names, metrics = written_out()
     limits = json.loads(Path("infra", "node", "limits.json").read_text())
-    table = Path("docs/reference/alerts.md").read_text().partition("| `alert` |")[2]
     return {
         "names": shown(names),
         "metrics": shown(metrics),
@@ -36,8 +36,8 @@ def words() -> Json:
             for of, owner in PROMETHEUS_OWNERS.items()
             for name in limits[of]
         ],
-        # The tests' fake topic refuses an alert without a row in this table.
-        "alerts": re.findall("`([a-z-]+)`", " ".join(re.findall(r"(?m)^\|([^|]*)", table))),
+        # The tests' fake topic refuses an alert without an entry.
+        "alerts": list(alerts()),
     }
 
 

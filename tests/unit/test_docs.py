@@ -16,7 +16,6 @@ from regrow.cli import main
 from tests.suites import PARTS
 from tests.unit.manual import CHECKOUT, PAGES, arguments_in_manual, commands, prose
 from tools.bench.__main__ import _parser as bench_parser
-from tools.pages.anchors import with_anchors
 
 SOURCES = sorted(
     source for folder in ("functions", "regrow") for source in (CHECKOUT / folder).rglob("*.py")
@@ -37,9 +36,7 @@ def relative(page):
 def anchors(page):
     headings = re.findall(r"^#+ (.*)$", prose(page), re.MULTILINE)
     plain = [re.sub(r"\[(.*?)\]\(.*?\)|[`*]", r"\1", heading).lower() for heading in headings]
-    entries = re.findall(
-        r'<a id="(.*?)">', with_anchors(relative(page.resolve()), page.read_text())
-    )
+    entries = re.findall(r'<a id="(.*?)">', page.read_text())
     return {*entries, *(re.sub(r"[^\w\- ]", "", heading).replace(" ", "-") for heading in plain)}
 
 
@@ -69,11 +66,6 @@ def test_the_index_and_the_site_list_every_page():
     pages = set(PAGES) - {CHECKOUT / "README.md"}
     assert pages - linked == {index}
     assert pages - {CHECKOUT / page for page in listed} == set()
-
-
-def test_the_page_of_commands_lists_every_command():
-    listed = {line.split()[1] for line in commands(CHECKOUT / "docs" / "commands.md")}
-    assert main.commands.keys() - listed == set()
 
 
 NAME = re.compile(r"\bREGROW_[A-Z_]*[A-Z]|(?<=[`=])regrow(?::|\.dev/)[a-z][a-z-]*")

@@ -203,8 +203,8 @@ def _introduction(delays: str, cases: _Cases) -> Iterator[str]:
     yield "# Calls"
     yield ""
     yield (
-        "`python -m bench --calls` writes this reference. It counts the calls to AWS in a world's "
-        "`trail.log`."
+        "`python -m bench --calls` measures these figures. It counts the calls to AWS in a "
+        "world's `trail.log`."
     )
     yield (
         "The calls to Kubernetes are in the API server's audit log. `tools/bench/reasons.py` has "
@@ -320,7 +320,7 @@ def _bills(stored: Figures) -> Iterator[str]:
     rows += [
         row("**sum**", totals, "**"),
         row("the benchmark fails above", (shape.limit_usd for shape in SHAPES)),
-        row("[the KMS key](security.md#the-kms-key) and its checks", [key] * len(SHAPES)),
+        row("[the KMS key](../security.md#the-kms-key) and its checks", [key] * len(SHAPES)),
         row("**sum with the key**", (usd + key for usd in totals), "**"),
     ]
     yield from _table(["USD a month, by machines", *map(str, SHAPES)], rows)
@@ -353,9 +353,9 @@ def _cost(stored: Figures) -> Iterator[str]:
 After `regrow install` and `regrow heal`, Regrow costs about \
 **{total_usd(installed, stored) + key:.0f} USD a month** \
 for {installed.machines} machines, including its KMS key.
-With [minimal monitoring](monitoring.md#minimal-monitoring) and `REGROW_MARK_PODS=no`, that is \
+With [minimal monitoring](../monitoring.md#minimal-monitoring) and `REGROW_MARK_PODS=no`, that is \
 {total_usd(minimal, stored) + key:.0f} USD.
-A cluster from `regrow create` costs more, because its machines run [agents](monitoring.md).
+A cluster from `regrow create` costs more, because its machines run [agents](../monitoring.md).
 These are list prices of us-east-1 of {month["prices_as_of"]}, without free tiers.
 """
     yield from _bills(stored)
@@ -364,14 +364,14 @@ These are list prices of us-east-1 of {month["prices_as_of"]}, without free tier
 kind (*{month["each_event"]}*).
 - The calls were counted with {month["machines"]} machines. For other sizes, durations and bytes \
 follow the line through the figures of
-  [large clusters](../tools/bench/README.md#large-clusters) with 100 and 1,000 Nodes, which come \
-from a stand-in for AWS and Kubernetes.
+  [large clusters](../../tools/bench/README.md#large-clusters) with 100 and 1,000 Nodes, which \
+come from a stand-in for AWS and Kubernetes.
 - With full monitoring, the functions have: {"; ".join(month["fixed_usd"])}.
   CloudWatch bills a metric by the hour, so those of cases are priced for {HOURS_OF_A_CASE} hours \
 of each event.
 - A created cluster has {CONTROL_PLANES} control planes and one worker group. With full \
 monitoring, each further group adds {group_usd:.2f} USD.
-- The table assumes that the sweep [relays](monitoring.md#the-values-of-machines) \
+- The table assumes that the sweep [relays](../monitoring.md#the-values-of-machines) \
 {100 * RELAYED_SHARE:.0f} % of the workers' reports. If it relays none, as with an old image or
   a changed limit of machines, the sum for {largest.machines:,} machines is \
 {unrelayed_usd:.0f} USD. With minimal monitoring, denied requests are priced like accepted ones.
@@ -389,8 +389,8 @@ three.
 {3 * network_usd["nat_gateway"]:.2f} USD.
   All {endpoints} interface endpoints in three zones cost \
 {3 * endpoints * network_usd["interface_endpoint"]:.2f} USD.
-- Created and [protected](protecting.md) clusters store snapshots of etcd. Created ones also \
-take frequent ones, and [Figures](../tools/bench/README.md#the-quorum-is-lost) has their method.
+- Created and [protected](../protecting.md) clusters store snapshots of etcd. Created ones also \
+take frequent ones, and [Figures](../../tools/bench/README.md#the-quorum-is-lost) has their method.
 """
     header = ["etcd's database", "hourly snapshots for 30 days, in USD", "frequent snapshots"]
     yield from _table(header, snapshots)
@@ -401,7 +401,8 @@ take frequent ones, and [Figures](../tools/bench/README.md#the-quorum-is-lost) h
     yield from _table(["machines", "the functions' traffic with marks, in USD"], by_size)
     yield f"""
 `python -m bench --traffic` counts the bytes of a quiet sweep and a quiet check of the Leases, with
-[objects of real size](../tools/bench/README.md#large-clusters). It leaves out what TCP and TLS add.
+[objects of real size](../../tools/bench/README.md#large-clusters). It leaves out what TCP and \
+TLS add.
 
 - Calls to AWS are priced as if all passed a NAT gateway. VPC endpoints cost less for each GB.
 - Calls to Kubernetes pass the load balancer and one border between zones. Large answers are \

@@ -1,1 +1,1 @@
-"""Writes the pages of the manual that follow from templates and limits."""
+"""`python -m tools.pages` writes docs/reference/ from the code."""

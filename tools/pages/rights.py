@@ -1,11 +1,7 @@
-"""`python -m tools.pages.rights` writes docs/reference/rights.md, the tables of all permissions.
-
-It reads them from the templates and manifests.
-"""
+"""Read the tables of docs/reference/rights.md from the templates and manifests."""
 
 from __future__ import annotations
 
-import sys
 from collections.abc import Iterable, Iterator, Mapping
 from pathlib import Path
 from typing import Any
@@ -15,8 +11,6 @@ import yaml
 from lab.paths import CHECKOUT
 from regrow.aws.template_files import resources
 
-PAGE = CHECKOUT / "docs/reference/rights.md"
-"""`main` overwrites this file, so edits by hand are lost."""
 _INFRA = CHECKOUT / "infra"
 _KUBERNETES = _INFRA / "kubernetes"
 TEMPLATES = sorted(_INFRA.glob("*/template.yaml"))
@@ -30,7 +24,7 @@ _OF_ALL_ARNS = ("arn:${AWS::Partition}:", "${AWS::Region}:${AWS::AccountId}:")
 _HEAD = """# Permissions
 
 This reference lists every permission of Regrow in AWS and in the cluster.
-`python -m tools.pages.rights` writes it from `infra/*/template.yaml` and `infra/kubernetes/`.
+`python -m tools.pages` writes it from `infra/*/template.yaml` and `infra/kubernetes/`.
 [calls.md](calls.md) has the reason for each call.
 
 The local AWS applies the same policies. So a missing permission fails a drill. A test fails if a
@@ -304,14 +298,3 @@ def _resources(rule: Mapping[str, Any]) -> str:
 def _namespace(manifest: Mapping[str, Any]) -> str:
     """Return the namespace of a Kubernetes object, or an empty text if it has none."""
     return str(manifest["metadata"].get("namespace", ""))
-
-
-def main() -> int:
-    """Overwrite docs/reference/rights.md, and return the exit code."""
-    PAGE.write_text(page())
-    print(f"written: {PAGE}", file=sys.stderr)
-    return 0
-
-
-if __name__ == "__main__":
-    sys.exit(main())

@@ -1,7 +1,7 @@
 """Reads the small file that describes a whole cluster.
 
 The result has the parameters of each stack. The templates alone say which values are valid.
-`infra/cluster/example.toml` shows every field.
+docs/reference/files.md shows every field, and `infra/cluster/example.toml` is an example.
 """
 
 from __future__ import annotations

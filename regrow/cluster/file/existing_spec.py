@@ -1,7 +1,7 @@
 """Read the cluster file of an existing cluster, which `regrow install FILE` applies.
 
 It has `existing = true`. Its tables `tell`, `settings`, `limits` and `account` are those of a
-created cluster. docs/existing-file.md shows every field.
+created cluster. docs/reference/files.md shows every field.
 """
 
 from __future__ import annotations

@@ -94,7 +94,7 @@ def _of_machines(value: str, cluster: str) -> str:
 
 
 def source_of(limit: Limit) -> str:
-    """Return the cell "measured by" of docs/monitoring.md.
+    """Return who measures the value, for docs/reference/alarms.md.
 
     It is `agent`, the short name of a function, or the namespace and name of a metric of AWS.
     """

@@ -1,26 +1,19 @@
-"""The fake of the topic. It accepts only the alerts that the manual lists."""
+"""The fake of the topic. It accepts only the alerts that `regrow runbook` knows."""
 
 from __future__ import annotations
 
 import re
 from datetime import datetime
-from pathlib import Path
 
 from functions.domain.alerts.messages import (
     WARNING,
     AlertAttributes,
     AlertMessage,
 )
+from regrow.texts.runbook_text import alerts
 from tests.model.fakes.service import FakeService
 
-ALERTS_PAGE = Path(__file__).parents[3] / "docs/reference/alerts.md"
-ALERT_NAMES = {
-    name
-    for row in re.findall(
-        r"^\| (`.*?`) \|", ALERTS_PAGE.read_text().partition("## All alerts")[2], re.MULTILINE
-    )
-    for name in re.findall(r"`(.*?)`", row)
-}
+ALERT_NAMES = set(alerts())
 _ISO_TIME = re.compile(r"\b(?:at|[Ss]ince|until|of|on|from|after|[Bb]efore) [\dT -]*\d:\d\d:\d\dZ")
 """A time of a sentence that ends with Z. The value of an option or of a tag may do so."""
 
@@ -28,9 +21,7 @@ _ISO_TIME = re.compile(r"\b(?:at|[Ss]ince|until|of|on|from|after|[Bb]efore) [\dT
 class FakeAlerts(FakeService):
     def send(self, name: str, subject: str, text: str, about: AlertAttributes = WARNING) -> None:
         with self.call("send") as world:
-            assert name in ALERT_NAMES, (
-                f"people filter by {name}, and {ALERTS_PAGE.name} does not have it"
-            )
+            assert name in ALERT_NAMES, f"regrow/texts/alerts.toml has no entry for {name}"
             assert not _ISO_TIME.search(text), f"write times as 12:00:00 UTC: {text}"
             world.alerts.append((f"{name} {about.machine}".strip(), text))
             world.alerts_in_words.append((subject, text))

@@ -11,7 +11,7 @@ from regrow.basics.errors import DeploymentError
 from regrow.basics.toml_lines import lines_of
 from regrow.cluster.file.cluster_spec import read_spec
 from regrow.cluster.file.existing_spec import is_existing
-from regrow.cluster.file.tag_fields import CONTROL_PLANE_TAGS, Stage
+from regrow.cluster.file.tag_fields import Stage
 from regrow.deploy.packaging.chalice_project import Network
 from tests.unit.deploy.existing_file import TOP, read
 
@@ -34,10 +34,6 @@ def test_the_manuals_example_is_read_as_the_manual_says(tmp_path, monkeypatch) -
     assert "SECRET" not in repr(spec)
     assert spec.settings == {"REGROW_DRAIN_DEADLINE_S": "1800"}
     assert [one.bound for one in spec.limits if one.name == "DiskUsedPercent"] == [90]
-
-
-def test_the_manual_has_every_field_of_a_group() -> None:
-    assert [name for name in CONTROL_PLANE_TAGS if f"`{name}`" not in PAGE] == []
 
 
 def test_the_shortest_file_only_observes(tmp_path) -> None:

@@ -6,10 +6,6 @@ from tests.templates import plain_resources
 from tools.pages import rights
 
 
-def test_the_page_of_rights_matches_the_templates_and_manifests() -> None:
-    assert rights.PAGE.read_text() == rights.page(), "run python -m tools.pages.rights"
-
-
 def test_every_role_and_every_binding_is_on_the_page() -> None:
     page = rights.page()
     roles = [

@@ -10,7 +10,6 @@ import pytest
 
 from regrow.basics.errors import DeploymentError
 from regrow.deploy.monitoring.limits import Limit, changed_of_machines, read_limits
-from tools.pages.limits import PAGE, with_limits
 
 
 def changed(tmp_path: Path, changes: Any) -> dict[str, Limit]:
@@ -106,8 +105,3 @@ def test_all_invalid_limits_are_reported_at_once(tmp_path: Path) -> None:
 def test_a_file_that_is_not_json_is_refused(tmp_path: Path) -> None:
     with pytest.raises(DeploymentError, match=r"nowhere\.json cannot be read as JSON"):
         read_limits(tmp_path / "nowhere.json")
-
-
-def test_the_page_shows_the_current_limits() -> None:
-    page = PAGE.read_text()
-    assert page == with_limits(page), "run python -m tools.pages.limits"
