@@ -19,9 +19,18 @@ def outdated_report(why: Outdated | Unknown | None) -> OutdatedFields:
     }
 
 
-def is_kept(group: Group | None, member: GroupInstance | None) -> bool:
-    """An instance refresh ignores protected workers. Control planes are always protected."""
-    return bool(group and member and group.role is Role.WORKER and member.scale_in_protected)
+def is_kept(
+    group: Group | None, member: GroupInstance | None, renewals: Sequence[Renewal] | Unknown
+) -> bool:
+    """Return whether the operator protects this worker from scale-in, so that a renewal leaves it.
+
+    Control planes are always protected, and a renewal protects some workers for a while.
+    """
+    if not (group and member and group.role is Role.WORKER and member.scale_in_protected):
+        return False
+    return not isinstance(renewals, Unknown) and not any(
+        one.attempt and member.id in one.attempt.protected for one in renewals
+    )
 
 
 def renewals_report(renewals: Sequence[Renewal] | Unknown) -> list[RenewalReport] | None:
@@ -34,6 +43,7 @@ def renewals_report(renewals: Sequence[Renewal] | Unknown) -> list[RenewalReport
             "stage": renewal.stage.value,
             "open": renewal.is_open,
             "reason": renewal.reason,
+            "blocked": renewal.is_open and renewal.is_blocked,
             "refused": renewal.is_refused,
             "details": renewal.details.splitlines(),
             "by_command": renewal.by_command,

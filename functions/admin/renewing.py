@@ -19,7 +19,7 @@ from functions.domain.etcd.ending import Hold
 from functions.domain.machine.facts import Unknown, read_or_unknown
 from functions.domain.objects.printable import printable, quoted
 from functions.domain.objects.resources import Group, InstanceId, Role
-from functions.domain.policy.renewal import Stage
+from functions.domain.policy.renewal import Renewal, Stage
 from functions.domain.policy.renewal_tags import read_renewal_tags
 from functions.errors import PermanentError, RefusedError
 from functions.reconcile.cluster_snapshot import read_cluster
@@ -77,7 +77,7 @@ def start_renewals(
         else:
             asked = [one for one, why in found.items() if dry_run and isinstance(why, Outdated)]
             lacks = without_place(asked, group, cluster(), ports, now=now) if asked else {}
-            chosen.append(_group_report(group, found, lacks))
+            chosen.append(_group_report(group, found, lacks, renewals))
     if skipped and (names or not chosen):
         raise RefusedError("; ".join(one["reason"] for one in skipped))
     return {**_request(chosen, ports, stop=False, dry_run=dry_run, now=now), "skipped": skipped}
@@ -131,12 +131,15 @@ def _unread(group: Group, launches: Launches | Unknown) -> str | None:
 
 
 def _group_report(
-    group: Group, found: OutdatedMachines, lacks: Mapping[InstanceId, str]
+    group: Group,
+    found: OutdatedMachines,
+    lacks: Mapping[InstanceId, str],
+    renewals: Sequence[Renewal],
 ) -> GroupToRenew:
     machines: list[MachineToRenew] = [
         {
             "machine": member.id,
-            "protected": is_kept(group, member),
+            "protected": is_kept(group, member, renewals),
             **outdated_report(found[member.id]),
             "without_place": lacks.get(member.id),
         }

@@ -236,7 +236,7 @@ def _summary(decision: Decision, overview: Overview) -> MachineSummary:
         "role": group.role.value if group and group.role else None,
         "node": node.name if isinstance(node, Node) else None,
         "ready": isinstance(node, Node) and node.ready,
-        "protected": is_kept(group, verdict.member),
+        "protected": is_kept(group, verdict.member, overview.renewals),
         "verdict": verdict.kind.value,
         "reason": verdict.reason,
         "planned": planned,

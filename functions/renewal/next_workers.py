@@ -158,7 +158,7 @@ def _drain(machine: InstanceId, renewal: Renewal, attempt: Attempt, facts: Renew
     budgets = rules.exhausted_budgets((machine,), facts)
     reason = f"Regrow drains {machine} before it is terminated"
     waiting = replace(renewal, attempt=attempt).waiting_for(
-        f"{reason}, and {budgets}" if budgets else reason, now
+        f"{reason}, and {budgets}" if budgets else reason, now, is_blocked=bool(budgets)
     )
     if taint := rules.missing_taints((machine,), renewal, facts):
         return Move(waiting, SOON, taint=taint)

@@ -73,11 +73,11 @@ def after_refusal(
         return Move(renewal.at_stage(Stage.WAITING, "no outdated machine is left", now))
     if denial := passing(denials):
         reason = f"{denial.reason}. Regrow continues when {denial.continues_when}"
-        waiting = renewal.waiting_for(reason, now)
+        waiting = renewal.waiting_for(reason, now, is_blocked=True)
         return Move(waiting, pace(waiting, now) or timedelta(minutes=1))
     by_question = {denial.question: denial for denial in reversed(list(denials))}
     if denial := by_question.get(Question.PLACEMENT):
-        waiting = renewal.waiting_for(denial.reason, now)
+        waiting = renewal.waiting_for(denial.reason, now, is_blocked=True)
         if now - waiting.changed_at < FITS_WITHIN:
             return Move(waiting, pace(waiting, now))
         reason = f"after {duration_text(FITS_WITHIN)}, {denial.reason}"

@@ -318,7 +318,8 @@ class _Pass:
         if isinstance(error, ConflictError):
             return
         if renewal and renewal.is_open:
-            read_or_unknown(lambda: self._save(renewal.waiting_for(str(error), self.now)))
+            blocked = renewal.waiting_for(str(error), self.now, is_blocked=True)
+            read_or_unknown(lambda: self._save(blocked))
         if not self.cluster.read_error:
             message = renewal_keeps_failing(group.name, str(error))
             notify_if_lasting(self.ports, message, now=self.now, lasting=FAILING_FOR)

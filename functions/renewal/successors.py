@@ -12,7 +12,7 @@ from functions.domain.objects.printable import listed
 from functions.domain.objects.resources import Pod
 from functions.domain.policy.renewal import Attempt, Evicted, Renewal
 from functions.renewal.facts import Move, RenewalFacts
-from functions.renewal.rules import pace, running_drains
+from functions.renewal.rules import exhausted_budgets, pace, running_drains
 
 READY_WITHIN = timedelta(minutes=10)
 # A pod's creationTimestamp has whole seconds, and comes from another clock.
@@ -51,7 +51,8 @@ def wait_for_pods(renewal: Renewal, attempt: Attempt, facts: RenewalFacts) -> Mo
         return Move(renewal.failed(reason, now, details))
     reason = drains or f"the evicted pods of {listed(missing)} are not Ready again"
     waiting = replace(renewal, attempt=replace(attempt, drained_at=drained_at))
-    waiting = waiting.waiting_for(reason, now)
+    is_blocked = bool(exhausted_budgets(facts.draining, facts))
+    waiting = waiting.waiting_for(reason, now, is_blocked=is_blocked)
     return Move(waiting, pace(waiting, now, eager=not drains))
 
 

@@ -159,6 +159,7 @@ def _release(renewal: Renewal, attempt: Attempt, facts: RenewalFacts) -> Move:
     surplus = (group.in_service - group.desired) // heaviest
     released_count = len(facts.pending) - len(held)
     reason: str | None
+    is_blocked = False
     if released_count or surplus >= at_once:
         reason = "Auto Scaling chooses the next worker to terminate"
     elif not held:
@@ -172,8 +173,9 @@ def _release(renewal: Renewal, attempt: Attempt, facts: RenewalFacts) -> Move:
     else:
         groups = (group, *rules.groups_of_control_planes(cluster))
         reason = rules.incomplete(cluster, groups) or rules.blocking_budgets(renewal, facts)
+        is_blocked = True
     if reason:
-        waiting = renewal.waiting_for(reason, now)
+        waiting = renewal.waiting_for(reason, now, is_blocked=is_blocked)
         is_eager = not renewal.remaining or bool(held and not joining)
         return Move(waiting, rules.pace(waiting, now, eager=is_eager))
     return _await_successors(held, renewal, facts) or next_workers.release(

@@ -50,6 +50,8 @@ def why(machine: MachineSummary) -> str:
 
 def summary(overview: OverviewReport) -> str:
     """Return a few words for the first line of `regrow status`, or none."""
+    if blocked := [one["group"] for one in overview["renewals"] or () if one["blocked"]]:
+        return f"the renewal of {', '.join(blocked)} is blocked"
     if renewing := [one["group"] for one in overview["renewals"] or () if one["open"]]:
         return f"renewing {', '.join(renewing)}"
     outdated = sum(bool(machine["outdated"]) for machine in overview["machines"])
@@ -62,6 +64,8 @@ def progress(renewal: RenewalReport) -> str:
     stage = _STAGES.get(renewal["stage"], renewal["stage"])
     if renewal["refused"]:
         stage = "keeps outdated machines"
+    elif renewal["blocked"]:
+        stage = "is blocked"
     return f"The renewal of {renewal['group']} {stage}{done}: {renewal['reason']}"
 
 

@@ -28,6 +28,7 @@ from tests.regrow.outdating import V2, outdate
 OLD_VERSION = "it has launch template version 1, and its group launches version 2"
 BUDGET = "the disruption budget shop/web allows no disruption"
 RUNNING = Renewal(WORKERS, Stage.RUNNING, BUDGET, NOW, NOW, total=2, remaining=1, answered=NOW)
+BLOCKED = replace(RUNNING, is_blocked=True)
 FINISHED = replace(RUNNING, stage=Stage.FINISHED, reason="no machine is outdated", remaining=0)
 
 
@@ -116,6 +117,14 @@ def test_a_protected_worker_is_shown_as_one_that_stays(world: World) -> None:
     members = (members[0], replace(second, scale_in_protected=True))
     world.groups[WORKERS] = replace(world.groups[WORKERS], members=members)
     assert "A renewal leaves them, because they are protected" in run("status").stdout
+
+
+def test_the_protection_that_a_renewal_has_set_is_not_blamed(world: World) -> None:
+    members = tuple(replace(one, scale_in_protected=True) for one in world.groups[WORKERS].members)
+    world.groups[WORKERS] = replace(world.groups[WORKERS], members=members)
+    world.renewals[WORKERS] = replace(RUNNING, attempt=Attempt(NOW, protected=(ONE, TWO)))
+    assert "protected from scale-in" not in run("status").stdout
+    assert "replaces 2 of 2 machines" in run("renew", "--dry-run").stdout
 
 
 @pytest.mark.parametrize(
@@ -284,10 +293,10 @@ def test_a_cluster_with_current_machines_does_not_mention_renewal(world: World) 
 
 
 def test_status_names_the_budget_that_a_renewal_waits_for(world: World) -> None:
-    world.renewals[WORKERS] = RUNNING
+    world.renewals[WORKERS] = BLOCKED
     status = run("status")
     assert status.exit_code == 0
-    assert f"The renewal of {WORKERS} runs, 1 of 2 replaced: {BUDGET}" in status.stdout
+    assert f"The renewal of {WORKERS} is blocked, 1 of 2 replaced: {BUDGET}" in status.stdout
     assert "regrow renew" not in status.stdout
 
 

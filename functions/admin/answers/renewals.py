@@ -15,6 +15,8 @@ class RenewalReport(TypedDict):
     stage: str
     open: bool
     reason: str
+    # It is open, but an obstacle such as a PDB keeps it from advancing. `reason` names that.
+    blocked: bool
     # It has stopped at machines with local volumes. `details` has the remedy.
     refused: bool
     details: list[str]

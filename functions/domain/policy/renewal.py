@@ -74,6 +74,7 @@ class Renewal:
     - `progress_at`: when a machine last left, or it last waited for a pause or another renewal.
     - `details`: further lines about a failure or a refusal. `is_unreported` holds until its alert
       is sent.
+    - `is_blocked`: `reason` names an obstacle, such as a PDB, and not work that is under way.
     """
 
     group: str
@@ -91,6 +92,7 @@ class Renewal:
     details: str = ""
     is_unreported: bool = False
     progress_at: datetime | None = None
+    is_blocked: bool = False
 
     @property
     def waits_since(self) -> datetime:
@@ -118,10 +120,10 @@ class Renewal:
     def at_stage(self, stage: Stage, reason: str, now: datetime) -> Renewal:
         if (stage, reason) == (self.stage, self.reason):
             return self
-        return replace(self, stage=stage, reason=reason, changed_at=now)
+        return replace(self, stage=stage, reason=reason, changed_at=now, is_blocked=False)
 
-    def waiting_for(self, reason: str, now: datetime) -> Renewal:
-        return self.at_stage(self.stage, reason, now)
+    def waiting_for(self, reason: str, now: datetime, *, is_blocked: bool = False) -> Renewal:
+        return replace(self.at_stage(self.stage, reason, now), is_blocked=is_blocked)
 
     def failed(self, reason: str, now: datetime, details: str = "") -> Renewal:
         return replace(

@@ -223,9 +223,11 @@ def test_a_blocked_drain_stops_it_but_keeps_the_pod_beyond_the_deadline() -> Non
     scene = outdated_cluster(settings=replace(SETTINGS, policy=policy))
     scene.request()
     scene.run_until(lambda: ONE in scene.ended_at)
+    assert not scene.renewal.is_blocked
     scene.world.budgeted.add("web-1")
     scene.run(minutes(4))
     assert scene.renewal.reason.startswith(f"Regrow drains {ONE}, and the PodDisruptionBudget")
+    assert scene.renewal.is_blocked
     scene.run(minutes(10))
     since = scene.world.nodes[ONE].draining_since(scene.world.now)
     assert since
