@@ -63,13 +63,14 @@ def settings(
 
 def _show(target: Target, name: str | None, group: str | None) -> None:
     from regrow.deploy.previous import read_previous
+    from regrow.settings import listing_text
     from regrow.settings.listing import read_groups, rows
-    from regrow.texts import settings_text
     from regrow.texts.output import show
 
     previous = read_previous(target.installation().cluster, target.account.session)
-    found = [asdict(row) for row in rows(previous, read_groups(previous, group), name)]
-    show(found, settings_text.settings(found), target.output)
+    found = rows(previous, read_groups(previous, group), name)
+    text = listing_text.one_setting(found) if name else listing_text.settings(found)
+    show(list(map(asdict, found)), text, target.output)
 
 
 def _change(

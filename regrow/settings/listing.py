@@ -10,22 +10,32 @@ from enum import StrEnum
 
 import click
 
+from functions import setting_defaults as defaults
 from functions.catalogue import GROUP_TAGS, SETTINGS, Entry
 from functions.clients.autoscaling import AutoScalingClient
 from functions.domain.objects.printable import printable, quoted
 from functions.domain.objects.resources import Group
 from functions.domain.policy.condition_rules import RULE_TAG
-from functions.setting_defaults import RESTORE
+from functions.domain.policy.policy import Protection
 from functions.settings import FREQUENT_SNAPSHOTS, SAVE_JOURNALS
 from functions.stored_names import name_in_use, names_of
 from regrow.deploy.monitoring.limits import read_limits
 from regrow.deploy.monitoring.template import with_alarms
 from regrow.deploy.previous import PreviousDeployment
-from regrow.deploy.settings import API_SERVER, monitors_minimally
+from regrow.deploy.settings import API_SERVER, OF_RESTORES, SET_BY_COMMAND, monitors_minimally
 
 NO_ALARM = "none"
-_OF_EXISTING_CLUSTERS = {FREQUENT_SNAPSHOTS: "none", SAVE_JOURNALS: "no", RESTORE.name: "ask"}
+_OF_EXISTING_CLUSTERS = {
+    FREQUENT_SNAPSHOTS: "none",
+    SAVE_JOURNALS: "no",
+    defaults.RESTORE.name: "ask",
+}
 """The defaults where Regrow has not created the machines."""
+_NEED_CONTROL_PLANES = (
+    defaults.SNAPSHOT_EVERY, defaults.REHEARSE, defaults.BACK_UP_AUTHORITIES,
+    defaults.AUTHORITIES_KEY, defaults.RENEW_CERTIFICATES, defaults.DEFRAGMENT,
+    defaults.RENEW_SETTLE, defaults.CONTROL_PLANE_PROFILES,
+)  # fmt: skip
 _OF_CONDITION = re.compile(f"{RULE_TAG}[^\\s:]+(?P<reason>:[^\\s:]+)?")
 
 
@@ -37,7 +47,10 @@ class Kind(StrEnum):
 
 @dataclass(frozen=True)
 class Row:
-    """`value` is what is in effect. A tag has a row for each group that sets it, or else one."""
+    """`value` is what is in effect. A tag has a row for each group that sets it, or else one.
+
+    `applies` is False if no value of it would have an effect in this installation.
+    """
 
     kind: Kind
     name: str
@@ -46,6 +59,7 @@ class Row:
     meaning: str
     is_set: bool
     group: str | None = None
+    applies: bool = True
 
 
 def entries() -> Iterator[tuple[Kind, Entry]]:
@@ -90,7 +104,23 @@ def rows(previous: PreviousDeployment, groups: Sequence[Group], name: str | None
     keys = sorted({key for group in groups for key in group.tags})
     conditions = [(Kind.TAG, entry) for entry in map(_condition_entry, keys) if entry]
     wanted = [find(name)] if name else [*entries(), *conditions]
-    return [row for kind, entry in wanted for row in _rows(kind, entry, previous, groups)]
+    idle = set(_without_effect(previous))
+    found = (row for kind, entry in wanted for row in _rows(kind, entry, previous, groups))
+    return [replace(row, applies=row.name not in idle) for row in found]
+
+
+def _without_effect(previous: PreviousDeployment) -> Iterator[str]:
+    """Yield the settings and thresholds that cannot apply to this kind of installation."""
+    settings, limits = previous.settings, read_limits()
+    yield from SET_BY_COMMAND.keys() - settings.keys()
+    watched = with_alarms(limits, minimal=monitors_minimally(settings))
+    yield from (one.name for one in limits if one not in watched)
+    if API_SERVER in settings:
+        yield from (*OF_RESTORES, *_OF_EXISTING_CLUSTERS)
+        # Only the machines of a created cluster run agents.
+        yield from (one.name for one in limits if one.of.reported_by_machines)
+        if previous.protection is Protection.OFF:
+            yield from (one.name for one in _NEED_CONTROL_PLANES)
 
 
 def _rows(

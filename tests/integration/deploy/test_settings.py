@@ -72,6 +72,17 @@ def test_it_lists_every_setting_limit_and_tag_and_changes_nothing(user: User) ->
     assert user.world.changed() == set()
 
 
+def test_it_shows_first_what_differs_and_leaves_out_what_cannot_apply(user: User) -> None:
+    changed, usual = user.computer.run("settings").stdout.split("At the default")
+    assert "REGROW_MODE" in changed
+    assert "REGROW_DRAIN_DEADLINE_S" in usual
+    assert "NodesNotReady" in usual
+    for name in ("REGROW_RESTORE", "REGROW_SNAPSHOT_EVERY_S", "EtcdSizePercent"):
+        assert name not in changed + usual
+    assert "no effect" in user.computer.run("settings REGROW_RESTORE").stdout
+    assert "no effect" not in user.computer.run("settings REGROW_REBALANCE").stdout
+
+
 def test_a_setting_changes_alone_and_without_new_code(user: User) -> None:
     before, code = variables(user), user.code()
     plan = user.runs_as_planned("settings set REGROW_ALERT_LEVEL all")
