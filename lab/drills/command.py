@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 import os
+from concurrent.futures import ProcessPoolExecutor
 from pathlib import Path
 from typing import Any
 
@@ -18,13 +19,15 @@ from lab.drills.existing_clusters.install import ExistingKind, play_drill
 from lab.drills.kinds import KINDS, Kind
 from lab.drills.records import RECORDS
 from lab.drills.run import run
-from lab.paths import CHECKOUT, WorldError
+from lab.paths import CHECKOUT, WorldError, WorldPaths, is_up
 from lab.progress import Progress
 from lab.releases import RELEASED
-from lab.versions import ETCD_VARIABLE, UPGRADED_FROM, UPGRADED_TO, VARIABLE, chosen, chosen_etcd
+from lab.versions import UPGRADED_FROM, UPGRADED_TO, VARIABLE, chosen, chosen_etcd
 from lab.worlds.world import World
 from regrow.checks.page import drill_page
 from regrow.texts.page import render
+
+_OWN_CLUSTER = "this drill makes its own cluster"
 
 
 def drill(
@@ -33,7 +36,7 @@ def drill(
     """Run a drill, write its record and print its summary. Return whether the cluster healed.
 
     - `name` is a key in `kinds.KINDS` or in `existing_kinds.KINDS`.
-    - `world` is the name of the world. A drill of `kinds.KINDS` uses this world if it already runs.
+    - `world` is the name of the world. If it runs but does not fit the drill, it is replaced.
     - `delays` is the speed of the simulated AWS: `instant`, `aws` or `slow`.
     - `control_planes` is their required number. The default is what the drill needs.
 
@@ -74,6 +77,8 @@ def _introduction(kind: Kind | ExistingKind) -> str:
 
 def _drill_existing(kind: ExistingKind, world: str, delays: str, progress: Progress) -> bool:
     """Start a world without Regrow, run the drill, and stop the world."""
+    if is_up(WorldPaths.of(world)):
+        _stop(world, _OWN_CLUSTER, progress)
     cluster = kind.start(world, delays=delays, progress=progress)
     try:
         progress.say(_introduction(kind))
@@ -103,67 +108,66 @@ def _report(record: dict[str, Any]) -> None:
 def _cluster(
     name: str, delays: str, kind: Kind, control_planes: int | None, progress: Progress
 ) -> Cluster:
-    """Enter the running world with this name, or start a new one.
+    """Enter the running world with this name if it fits the drill, and otherwise a new one."""
+    if is_up(WorldPaths.of(name)):
+        # A process cannot leave a world's network, so another one looks.
+        with ProcessPoolExecutor(1) as pool:
+            misfit = pool.submit(_misfit, name, delays, kind.name, control_planes).result()
+        if not misfit:
+            progress.say(f"using world {name!r}, which is up")
+            return local_cluster.enter(World.find(name))
+        _stop(name, misfit, progress)
+    return local_cluster.up(
+        name,
+        delays=delays,
+        workers=kind.workers,
+        control_planes=control_planes or kind.control_planes,
+        services=kind.services,
+        zones=kind.zones,
+        code=checkout_of(RELEASED) if kind.released_image else None,
+        creator=checkout_of(RELEASED) if kind.released_stacks else CHECKOUT,
+        progress=progress,
+    )
 
-    Raise WorldError if the running world does not fit the drill. It must have the same delays, the
-    chosen version of Kubernetes and enough control planes. If `control_planes` is given, the number
-    must be equal.
-    """
-    needed = control_planes or kind.control_planes
-    try:
-        world = World.find(name)
-    except WorldError:
-        return local_cluster.up(
-            name,
-            delays=delays,
-            workers=kind.workers,
-            control_planes=needed,
-            services=kind.services,
-            zones=kind.zones,
-            code=checkout_of(RELEASED) if kind.released_image else None,
-            creator=checkout_of(RELEASED) if kind.released_stacks else CHECKOUT,
-            progress=progress,
-        )
-    if kind.released_stacks:
-        raise WorldError(f"This drill makes its own cluster: end world {name!r} with `make down`.")
-    cluster = local_cluster.enter(world)
-    _require_same_setup(cluster, name, delays)
+
+def _stop(name: str, why: str, progress: Progress) -> None:
+    progress.say(f"replacing world {name!r}, because {why}")
+    World.find(name).down()
+
+
+def _misfit(name: str, delays: str, drill: str, control_planes: int | None) -> str | None:
+    """Return why the running world does not fit the drill. This enters the world's network."""
+    kind, cluster = KINDS[drill], local_cluster.enter(World.find(name))
+    if kind.released_stacks or kind.released_image:
+        return _OWN_CLUSTER
+    setup = {
+        "the delays": (cluster.delays, delays),
+        "Kubernetes": (cluster.kubernetes, chosen().version),
+        "etcd": (cluster.etcd, chosen_etcd()),
+    }
+    for what, (present, wanted) in setup.items():
+        if present != wanted:
+            return f"it has {what} {present}, and not {wanted}"
     if kind.services and not cluster.services:
-        raise WorldError(
-            f"World {name!r} has no Services, which this drill needs: end it first with "
-            "`make down`, or name another one with WORLD=."
-        )
-    if len(cluster.workers()["AvailabilityZones"]) < kind.zones:
-        raise WorldError(f"World {name!r} has too few zones: end it first with `make down`.")
-    _, existing = cluster.members(cluster.control_plane_group)
-    has_too_few = existing < kind.control_planes
-    differs_from_request = control_planes and existing != control_planes
-    if has_too_few or differs_from_request:
-        raise WorldError(
-            f"World {name!r} has {existing} control planes and this needs {needed}: end it "
-            "first with `make down`, or name another one with WORLD=."
-        )
-    progress.say(f"using world {name!r}, which is up")
-    return cluster
-
-
-def _require_same_setup(cluster: Cluster, name: str, delays: str) -> None:
-    """Raise WorldError if the running world `name` has other delays or other versions."""
-    if cluster.delays != delays:
-        raise WorldError(
-            f"World {name!r} is up with delays {cluster.delays!r}: ask for these, or end it "
-            "first with `make down`."
-        )
-    if cluster.kubernetes != chosen().version:
-        raise WorldError(
-            f"World {name!r} runs Kubernetes {cluster.kubernetes}, not {chosen().version}: set "
-            f"{VARIABLE} to its version, or end it first with `make down`."
-        )
-    if cluster.etcd != chosen_etcd():
-        raise WorldError(
-            f"World {name!r} runs etcd {cluster.etcd}, not {chosen_etcd()}: set {ETCD_VARIABLE} "
-            "to its version, or end it first with `make down`."
-        )
+        return "it has no Services"
+    groups = {one["AutoScalingGroupName"]: one for one in cluster.groups()}
+    if not {cluster.worker_group, cluster.control_plane_group} <= groups.keys():
+        return "`regrow create` has not made its cluster"
+    workers, planes = groups[cluster.worker_group], groups[cluster.control_plane_group]
+    sizes = {
+        "zones": (len(workers["AvailabilityZones"]), kind.zones),
+        "workers": (workers["DesiredCapacity"], kind.workers),
+        "control planes": (planes["DesiredCapacity"], kind.control_planes),
+    }
+    for what, (count, needed) in sizes.items():
+        if count < needed:
+            return f"the drill needs {needed} {what}, and it has {count}"
+    if control_planes not in (None, planes["DesiredCapacity"]):
+        return "it has another number of control planes"
+    nodes = cluster.kubectl("get", "nodes", "--request-timeout=10s", check=False)
+    if nodes.count(" Ready ") != sum(one["DesiredCapacity"] for one in groups.values()):
+        return "its cluster is not whole"
+    return None
 
 
 def summary(record: dict[str, Any], path: Path) -> list[str]:

@@ -160,6 +160,13 @@ KINDS = {
             world_with_services,
         ),
         ExistingKind(
+            "from-backup-three",
+            "the same with three control planes",
+            "two of them join the restored one, and the cluster heals again",
+            partial(destroy_and_bring_back, control_planes=3),
+            world_with_services,
+        ),
+        ExistingKind(
             "options",
             "options of the kubelet and the API server change, once with a wrong flag",
             "they arrive by renewal and outlast upgrade and restore, and etcd keeps its quorum",

@@ -101,8 +101,11 @@ def last_stages(cluster, count=1, meanwhile=lambda: None):
 
     def stages():
         meanwhile()
+        asked = {item["sk"]["S"]: item["at"]["S"] for item in cluster.query("renewal-request")}
         ended = [one for one in renewals(cluster) if one["stage"] not in ("waiting", "running")]
         is_over = len(ended) == count and not any(one["attempt"] for one in ended)
+        # Until a pass answers the request, the record is that of the previous renewal.
+        is_over &= all(asked.get(one["group"]) in (None, one["answered"]) for one in ended)
         return is_over and not cluster.query("case") and [one["stage"] for one in ended]
 
     return until(stages, within_s=1200, every_s=3)

@@ -18,7 +18,6 @@ from lab.versions import PAUSE_IMAGE
 from regrow.checks.findings import Finding, judge_none
 
 NEW_ADDRESS = "10.77.1.11"
-_MACHINES = 2
 _PASSWORD = "precious"  # noqa: S105
 _ROLES = 'pod_roles = [{ service_account = "default/default", policies = [] }]'
 _TOKEN = {"serviceAccountToken": {"audience": "sts.amazonaws.com", "path": "token"}}
@@ -32,10 +31,10 @@ def world_with_services(name: str, *, delays: str, progress: Progress) -> Cluste
     return local_cluster.enter(world)
 
 
-def destroy_and_bring_back(drill: ExistingDrill) -> None:
+def destroy_and_bring_back(drill: ExistingDrill, control_planes: int = 1) -> None:
     cluster, file = drill.cluster, description_file(drill.cluster)
     command = ("create", *create_arguments(cluster), "--from-backup")
-    cluster_file.create(drill, 'pod_identity = "on"', _ROLES)
+    cluster_file.create(drill, 'pod_identity = "on"', _ROLES, control_planes=control_planes)
     with storage_driver(cluster):
         volume = _start_workloads(cluster)
         await_regular_snapshot(cluster)
@@ -65,7 +64,7 @@ def destroy_and_bring_back(drill: ExistingDrill) -> None:
 
         _lose(drill, "worker", min(cluster.members()[0]))
         _await_writer(drill, volume, "the volume follows its pod")
-        # The only control plane comes back from a snapshot of the new cluster.
+        # A single control plane comes back from a snapshot of the new cluster.
         await_regular_snapshot(cluster)
         _lose(drill, "control plane", cluster.world.control_planes()[0])
         drill.findings.append(judge_one_writer(volume.lines()))
@@ -143,8 +142,9 @@ def _lose(drill: ExistingDrill, role: str, victim: str) -> None:
         table = drill.cluster.kubectl("get", "nodes", "--request-timeout=5s", check=False)
         states = [state for groups in drill.cluster.groups() for state in groups["Instances"]]
         in_service = [one for one in states if one["LifecycleState"] == "InService"]
-        return victim not in table and table.count(" Ready ") == len(in_service) == _MACHINES
+        return victim not in table and table.count(" Ready ") == len(in_service) == machines
 
+    machines = sum(group["DesiredCapacity"] for group in drill.cluster.groups())
     drill.cluster.client("ec2").terminate_instances(InstanceIds=[victim], SkipOsShutdown=True)
     drill.timeline.note(f"the {role} {victim} is terminated")
     drill.check(f"a dead {role} is replaced", is_whole)
