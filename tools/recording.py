@@ -1,6 +1,7 @@
 """Draw the timed lines of a command as an SVG that plays them like a terminal, without scripts.
 
-A viewer without animations, or one that prefers reduced motion, shows the last screen.
+It begins with a full screen. A viewer without animations, or one that prefers reduced motion,
+shows the last screen.
 """
 
 from __future__ import annotations
@@ -11,7 +12,7 @@ from html import escape
 
 _COLUMNS, _ROWS = 118, 20
 _CHARACTER, _LINE, _MARGIN = 7.3, 17, 14
-_SHORTEST_WAIT_S, _LONGEST_WAIT_S, _LAST_WAIT_S = 0.15, 1.2, 6.0
+_FIRST_WAIT_S, _SHORTEST_WAIT_S, _LONGEST_WAIT_S, _LAST_WAIT_S = 5.0, 0.15, 1.2, 6.0
 _BACKGROUND = "#16181c"
 
 
@@ -24,19 +25,13 @@ def recording(title: str, lines: Sequence[tuple[float, str]]) -> str:
         printed_before = printed_at
         parts = textwrap.wrap(line, _COLUMNS, subsequent_indent=" " * 14) or [""]
         rows += [(shown_at, part) for part in parts]
-    total_s = shown_at + _LAST_WAIT_S
-
-    def moved(name: str, offsets: Sequence[int]) -> str:
-        steps = "".join(
-            f"{100 * (at if index else 0) / total_s:.2f}%{{transform:translateY({offset}px)}}"
-            for index, ((at, _), offset) in enumerate(zip(rows, offsets, strict=True))
-        )
-        return (
-            f"@keyframes {name}{{{steps}}}\n.{name}{{transform:translateY({offsets[-1]}px);"
-            f"animation:{name} {total_s:.1f}s step-end infinite}}\n"
-        )
-
-    counts = range(1, len(rows) + 1)
+    screens = [at for at, _ in rows[min(_ROWS, len(rows)) - 1 :]]
+    times = [0.0, *(_FIRST_WAIT_S + at - screens[0] for at in screens[1:])]
+    total_s = times[-1] + _LAST_WAIT_S
+    steps = "".join(
+        f"{100 * at / total_s:.2f}%{{transform:translateY({-scrolled * _LINE}px)}}"
+        for scrolled, at in enumerate(times)
+    )
     width, height = round(_COLUMNS * _CHARACTER), _ROWS * _LINE
     outer_width, outer_height = width + 2 * _MARGIN, height + 2 * _MARGIN
     texts = "".join(
@@ -48,13 +43,13 @@ def recording(title: str, lines: Sequence[tuple[float, str]]) -> str:
         f' width="{outer_width}" viewBox="0 0 {outer_width} {outer_height}">\n'
         f"<title>{escape(title)}</title>\n<style>\n"
         "text{font:12px ui-monospace,Menlo,Consolas,monospace;white-space:pre}\n"
-        + moved("scroll", [-max(0, count - _ROWS) * _LINE for count in counts])
-        + moved("cover", [count * _LINE for count in counts])
-        + "@media (prefers-reduced-motion){.scroll,.cover{animation:none}}\n</style>\n"
+        f"@keyframes scroll{{{steps}}}\n"
+        f".scroll{{transform:translateY({(1 - len(times)) * _LINE}px);"
+        f"animation:scroll {total_s:.1f}s step-end infinite}}\n"
+        "@media (prefers-reduced-motion){.scroll{animation:none}}\n</style>\n"
         f'<rect width="100%" height="100%" rx="8" fill="{_BACKGROUND}"/>\n'
         f'<svg x="{_MARGIN}" y="{_MARGIN}" width="{width}" height="{height}"><g class="scroll">\n'
-        f'{texts}<rect class="cover" width="{width}" height="{height}" fill="{_BACKGROUND}"/>\n'
-        "</g></svg></svg>\n"
+        f"{texts}</g></svg></svg>\n"
     )
 
 
