@@ -59,8 +59,8 @@ GROUP_TAGS = (
         "value is the end time and a reason: `2026-11-28T18:00:00Z disk check`"),
     Entry(MOVE_PODS_TAG, "yes", "no keeps the pods on silent hosts of this group",
         in_full="with `no`, Regrow moves no pods off "
-        "[silent hosts](../how-it-works/dead-workers.md#silent-hosts) of this group; any value "
-        "but `yes` means no"),
+        "[silent hosts](../how-it-works/unhealthy-machines.md#silent-hosts) of this group; any "
+        "value but `yes` means no"),
     Entry(LOCAL_VOLUMES_TAG, "keep", "disposable lets Regrow delete data on local volumes",
         in_full="with `disposable`, Regrow may terminate machines with "
         "[local volumes](../how-it-works/disruptions.md#local-volumes), and takes no snapshots "
@@ -114,8 +114,8 @@ ANNOTATIONS = {
         "group. Regrow neither marks nor moves such a pod early, and a drain "
         "[delays its eviction](../how-it-works/draining.md#which-pods-stay)",
     QUICK_ANNOTATION:
-        "on a pod: with `true`, Regrow [marks it](../how-it-works/marking-pods.md) as not Ready "
-        "on probes alone",
+        "on a pod: with `true`, Regrow "
+        "[marks it](../how-it-works/unhealthy-machines.md#marking-pods) on probes alone",
 }
 """The meanings of the annotations that the operator sets."""
 ON_NODES = {

@@ -80,7 +80,7 @@ MONITORING = _row("REGROW_MONITORING", one_of("full", "minimal"), "full",
 MAX_IN_FLIGHT = _row("REGROW_MAX_IN_FLIGHT", number(1, 100), "2",
     "machines under repair at once; if set, also clean-ups",
     in_full="how many machines Regrow repairs at once. If you set it, it also limits "
-    "[clean-ups](../how-it-works/dead-workers.md#many-deaths-at-once)")
+    "[clean-ups](../how-it-works/unhealthy-machines.md#dead-workers)")
 DETACH_DEADLINE = _row("REGROW_DETACH_DEADLINE_S", seconds(10, 86_400), "360",
     "how long volumes may stay attached before an alert")
 API_SERVER = _row("REGROW_API_SERVER", kinds.HTTPS_URL, "",
@@ -120,8 +120,9 @@ RESTORE = _row("REGROW_RESTORE", one_of("ask", "survivor", "snapshot"), "survivo
     "cluster file, the field `restore` sets it")
 REHEARSE = _row("REGROW_REHEARSE", kinds.YES_OR_NO, "",
     "rehearse a restore each day; without it, if healed and CAs saved",
-    in_full="whether one control plane [rehearses a restore](../how-it-works/rehearsing.md) each "
-    "day. Without a value, it does so if Regrow heals the control planes and saves their CAs",
+    in_full="whether one control plane "
+    "[rehearses a restore](../how-it-works/restoring.md#rehearsals) each day. Without a value, it "
+    "does so if Regrow heals the control planes and saves their CAs",
     if_unset="not set")
 BACK_UP_AUTHORITIES = _row("REGROW_BACK_UP_AUTHORITIES", kinds.YES_OR_NO, "yes",
     "no records that you chose not to save the certificate authorities",
@@ -150,9 +151,9 @@ DEFRAGMENT = _row("REGROW_DEFRAGMENT", kinds.YES_OR_NO, "",
 JOIN_DEADLINE = _row("REGROW_JOIN_DEADLINE_S", seconds(30, 7200), "480",
     "how long a new machine may take until it is Ready",
     in_full="how long a new machine may take "
-    "[until it is Ready](../how-it-works/launches.md#how-long-a-machine-may-take). A bare metal "
-    "worker gets at least 30 minutes. Allow a control plane about six minutes, because its load "
-    "balancer may take up to five minutes to accept a new target")
+    "[until it is Ready](../how-it-works/events-and-launches.md#how-long-a-machine-may-take). A "
+    "bare metal worker gets at least 30 minutes. Allow a control plane about six minutes, because "
+    "its load balancer may take up to five minutes to accept a new target")
 CONTROL_PLANE_PROFILES = _row("REGROW_CONTROL_PLANE_PROFILES", kinds.PROFILES, "",
     "the instance profiles that new control planes may have",
     in_full="the [instance profiles](../joining.md#instance-profiles) that new control planes "
@@ -216,7 +217,8 @@ REBALANCE = _row("REGROW_REBALANCE", one_of("ignore", "cordon", "drain"), "cordo
 MARK_PODS = _row("REGROW_MARK_PODS", kinds.YES_OR_NO, "yes",
     "yes marks the pods of a silent host as not Ready within seconds",
     in_full="with `yes`, Regrow probes all workers every 5 s, and "
-    "[marks the pods](../how-it-works/marking-pods.md) of a silent host as not Ready")
+    "[marks the pods](../how-it-works/unhealthy-machines.md#marking-pods) of a silent host as not "
+    "Ready")
 SAVE_JOURNALS = _row("REGROW_SAVE_JOURNALS", kinds.YES_OR_NO, "yes",
     "yes saves a created machine's journals before a repair",
     in_full="in a created cluster: with `yes`, a machine saves the end of its "
@@ -224,7 +226,7 @@ SAVE_JOURNALS = _row("REGROW_SAVE_JOURNALS", kinds.YES_OR_NO, "yes",
 MOVE_PODS = _row("REGROW_MOVE_PODS", kinds.YES_OR_NO, "yes",
     "whether Regrow moves stateless pods off silent hosts",
     in_full="with `no`, Regrow does not check the Leases every 10 s, and moves no pods off a "
-    "[silent host](../how-it-works/dead-workers.md#silent-hosts)")
+    "[silent host](../how-it-works/unhealthy-machines.md#silent-hosts)")
 IMPAIRED_AFTER = _row("REGROW_IMPAIRED_AFTER_S", seconds(5, 86_400), "120",
     "the wait before repair, if EC2's status checks fail too",
     in_full="the wait before repair, if a silent kubelet's status checks fail too")

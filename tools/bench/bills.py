@@ -74,7 +74,8 @@ def bill(shape: Shape, figures: Figures) -> Costs:
         ),
     }
     if shape.marks:
-        costs["[marking pods](../how-it-works/marking-pods.md)"] = _marks_usd(shape, figures)
+        marks = "[marking pods](../how-it-works/unhealthy-machines.md#marking-pods)"
+        costs[marks] = _marks_usd(shape, figures)
     if shape.is_created:
         if not shape.is_minimal:
             costs["the agents' alarms and metrics"] = agent_metrics_usd(shape.groups, listed)

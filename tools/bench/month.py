@@ -371,7 +371,8 @@ come from a stand-in for AWS and Kubernetes.
 of each event.
 - A created cluster has {CONTROL_PLANES} control planes and one worker group. With full \
 monitoring, each further group adds {group_usd:.2f} USD.
-- The table assumes that the sweep [relays](../monitoring.md#the-values-of-machines) \
+- The table assumes that the sweep \
+[relays](../contributing/design/monitoring.md#the-values-of-machines) \
 {100 * RELAYED_SHARE:.0f} % of the workers' reports. If it relays none, as with an old image or
   a changed limit of machines, the sum for {largest.machines:,} machines is \
 {unrelayed_usd:.0f} USD. With minimal monitoring, denied requests are priced like accepted ones.
