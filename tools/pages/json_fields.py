@@ -147,4 +147,5 @@ def _about(shape: type) -> str:
 
 
 def _for_json(text: str) -> str:
-    return re.sub(r"\bNone\b", "`null`", " ".join(text.split()))
+    words = {"None": "`null`", "True": "`true`", "False": "`false`"}
+    return re.sub(r"\w+", lambda word: words.get(word[0], word[0]), " ".join(text.split()))
