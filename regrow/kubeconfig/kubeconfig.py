@@ -1,5 +1,6 @@
-"""The Kubernetes API server that the user's own kubeconfig names. See docs/kubeconfig.md.
+"""The Kubernetes API server that the user's own kubeconfig names.
 
+docs/contributing/design/kubeconfig.md has the rules.
 The `kubernetes` library does not read the files, because its rules differ from those of kubectl.
 With several files, it even chooses another cluster.
 """

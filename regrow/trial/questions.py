@@ -1,4 +1,4 @@
-"""The open questions of docs/all-limitations.md that a trial answers, by their ids there."""
+"""The questions of docs/contributing/design/real-account.md that a trial answers, by their ids."""
 
 from __future__ import annotations
 

@@ -69,8 +69,8 @@ def test_each_file_that_a_message_names_is_shown():
     [
         "docs/alerts.md#stuck",
         "docs/calls.md",
-        "docs/how-it-works/places.md",
-        "docs/monitoring.md#Sweeps",
+        "docs/how-it-works/draining.md",
+        "docs/reference/alarms.md#Sweeps",
         "docs/rights.md",
         "docs/settings.md",
     ],

@@ -190,7 +190,7 @@ def test_the_removal_knows_each_function_of_the_app():
 
 
 def test_the_manual_has_each_question_each_scene_and_the_same_driver():
-    limitations = (CHECKOUT / "docs/all-limitations.md").read_text()
+    limitations = (CHECKOUT / "docs/contributing/design/real-account.md").read_text()
     assert dict(re.findall(r"^\| `([\w-]+)` \| (.*) \|$", limitations, re.M)) == QUESTIONS
     scenes = re.findall(r"^\| `([\w-]+)` \|", (CHECKOUT / "docs/trial.md").read_text(), re.M)
     assert scenes == [one.name for one in SCRIPTS]

@@ -61,11 +61,16 @@ def test_every_path_exists(page):
 
 def test_the_index_and_the_site_list_every_page():
     index = CHECKOUT / "docs" / "index.md"
-    linked = {(index.parent / link).resolve() for link in re.findall(r"\]\((.*?)\)", prose(index))}
+    notes = CHECKOUT / "docs/contributing/design/index.md"
+    linked = {
+        (page.parent / link).resolve()
+        for page in (index, notes)
+        for link in re.findall(r"\]\((.*?)\)", prose(page))
+    }
     listed = re.findall(r"\S+\.md$", (CHECKOUT / "mkdocs.yml").read_text(), re.MULTILINE)
     pages = set(PAGES) - {CHECKOUT / "README.md"}
     assert pages - linked == {index}
-    assert pages - {CHECKOUT / page for page in listed} == set()
+    assert {page.parent for page in pages - {CHECKOUT / page for page in listed}} == {notes.parent}
 
 
 NAME = re.compile(r"\bREGROW_[A-Z_]*[A-Z]|(?<=[`=])regrow(?::|\.dev/)[a-z][a-z-]*")

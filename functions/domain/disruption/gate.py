@@ -1,8 +1,9 @@
 """Decide whether Regrow may reboot or terminate a running machine now. Pure.
 
 Every feature that does so by itself asks here, and the steps that act need the `Permit`. The gate
-only refuses. Its questions depend on why Regrow acts; docs/how-it-works/disruptions.md has the same
-table for users. `ending.py` answers one more question for control planes: can etcd spare it?
+only refuses. Its questions depend on why Regrow acts.
+docs/contributing/design/disruptions.md has the same table.
+`ending.py` answers one more question for control planes: can etcd spare it?
 
 Not gated are what AWS or a person has decided, and the clean-up after a proven death.
 """

@@ -1,8 +1,8 @@
 """The one rule for a serving pod that has no place on another Node. Pure.
 
 The rule depends on what will happen to the machine, not on which feature drains it. `placement.py`
-finds the places, and `plans/eviction_order.py` applies the rule. docs/how-it-works/places.md
-explains it.
+finds the places, and `plans/eviction_order.py` applies the rule.
+docs/contributing/design/places.md explains it.
 """
 
 from __future__ import annotations

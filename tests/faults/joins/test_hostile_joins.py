@@ -1,5 +1,6 @@
-"""No hostile join of docs/joining.md succeeds because a call fails, is late or is repeated.
+"""No hostile join succeeds because a call fails, is late or is repeated.
 
+docs/contributing/design/joins.md lists these joins.
 The requests come from the approver's own tests, which check each decision without any faults.
 """
 
