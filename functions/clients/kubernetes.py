@@ -599,6 +599,8 @@ def _pod(raw: dict[str, Any]) -> Pod:
         is_static=_MIRROR_ANNOTATION in annotations,
         is_daemonset=controller.get("kind") == "DaemonSet",
         owner=controller.get("uid"),
+        controller_kind=controller.get("kind", ""),
+        controller_name=controller.get("name", ""),
         labels=metadata.get("labels", {}),
         priority=spec.get("priority", 0),
         local_data=any("emptyDir" in volume for volume in volumes),

@@ -12,11 +12,10 @@ from functions.domain.disruption.volumes import Volume
 from functions.domain.objects.node_selectors import NodeSelector, Requirement
 from functions.domain.objects.printable import printable
 from functions.domain.objects.resources import Pod, Toleration
+from functions.domain.objects.workload import controlled_by
 from functions.errors import ConfigurationError
 
 FINISHED_PHASES = frozenset({"Succeeded", "Failed"})
-# Only these controllers are known to start an evicted pod again on another Node.
-_REPLICATING = ("ReplicaSet", "StatefulSet", "ReplicationController")
 # The CSI drivers and the in-tree sources of EBS, EFS, FSx and NFS.
 _REMOTE_DRIVERS = frozenset({
     "ebs.csi.aws.com", "ebs.csi.eks.amazonaws.com", "efs.csi.aws.com", "fsx.csi.aws.com",
@@ -40,14 +39,11 @@ def condition(raw: dict[str, Any], kind: str) -> dict[str, Any]:
 
 
 def workload_of(pod: dict[str, Any]) -> str | None:
-    """Return NAMESPACE/NAME. All ReplicaSets of a Deployment have the name of the Deployment."""
+    """Return NAMESPACE/NAME of the pod's workload, if that replaces the pod on any Node."""
     metadata, controller = pod["metadata"], controller_of(pod)
-    if controller.get("kind") not in _REPLICATING:
-        return None
-    labels = metadata.get("labels", {})
-    revision = labels.get("pod-template-hash") or labels.get("rollouts-pod-template-hash")
-    name = controller.get("name", "")
-    return f"{metadata['namespace']}/{name.removesuffix(f'-{revision}')}"
+    kind, name = controller.get("kind", ""), controller.get("name", "")
+    workload = controlled_by(metadata["namespace"], kind, name, metadata.get("labels", {}))
+    return str(workload) if workload.is_replicated else None
 
 
 def selectors_of(spec: dict[str, Any]) -> tuple[NodeSelector, ...]:

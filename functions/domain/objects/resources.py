@@ -763,6 +763,9 @@ class Pod:
     is_daemonset: bool = False
     # The uid of the pod's controller.
     owner: str | None = None
+    # Its kind and name, such as ReplicaSet and web-5d9c7b; see workload.py.
+    controller_kind: str = field(default="", compare=False, kw_only=True)
+    controller_name: str = field(default="", compare=False, kw_only=True)
     labels: Mapping[str, str] = field(default_factory=dict, hash=False)
     priority: int = 0
     # The pod has an emptyDir volume, whose data is lost with the machine.
