@@ -12,7 +12,7 @@ from enum import Enum, IntEnum, auto
 
 from functions.admin.answers.etcd import EtcdReport
 from functions.admin.answers.history import CaseReport
-from functions.admin.answers.machine import AlertReport, MachineSummary
+from functions.admin.answers.machine import AlertReport, MachineSummary, ShortWorkload
 from functions.admin.answers.overview import OverviewReport
 from functions.domain.etcd.quorum import quorum_size
 
@@ -80,6 +80,8 @@ class Health:
     control_planes: Mapping[str, bool]
     nodes_without_machine: Sequence[str]
     count_in_trouble: int
+    # The workloads that a drain or a lost machine has left without a Ready pod.
+    down: Sequence[ShortWorkload]
 
 
 def health_of(overview: OverviewReport) -> Health:
@@ -87,7 +89,7 @@ def health_of(overview: OverviewReport) -> Health:
 
     Trouble with etcd, a group or the sweeps comes first. Single machines and alerts count only if
     the cluster could be read. Machines that join or leave do not count, because that happens at
-    each change of a group.
+    each change of a group. But a workload that they leave without a Ready pod does.
     """
     failures = overview.get("failing_steps", ())
     failing = {one["machine"] for one in failures}
@@ -96,6 +98,7 @@ def health_of(overview: OverviewReport) -> Health:
     trouble = list(_trouble(overview, is_etcd_denied=None in denied))
     unread = [Problem(ProblemKind.CLUSTER_UNREAD, overview["held"])] if overview["held"] else []
     said = {"sweep-stopped"}
+    down = [one for one in overview["short_workloads"] or () if one["down_since"]]
     if (planes := overview["control_plane"]) and "members" not in planes["etcd"]:
         unread.append(Problem(ProblemKind.ETCD_UNREAD, planes["etcd"]["reason"]))
         said.add("etcd-status-unknown")
@@ -116,13 +119,14 @@ def health_of(overview: OverviewReport) -> Health:
     if (
         trouble
         or overview.get("invalid_settings")
-        or (not overview["held"] and (count or alerts or has_leak))
+        or (not overview["held"] and (count or alerts or down or has_leak))
     ):
         state = State.IN_TROUBLE
     passing_alerts = [one for one in alerts if one["alert"] not in _NO_WAIT_ENDS]
-    is_settled = not (trouble or unread or count or machines or passing_alerts or has_leak)
+    is_unwell = trouble or unread or count or down or has_leak
+    is_settled = not (is_unwell or machines or passing_alerts)
     problems = [*trouble, *unread]
-    return Health(state, is_settled, problems, alerts, machines, control_planes, nodes, count)
+    return Health(state, is_settled, problems, alerts, machines, control_planes, nodes, count, down)
 
 
 def _trouble(overview: OverviewReport, *, is_etcd_denied: bool) -> Iterator[Problem]:

@@ -8,6 +8,7 @@ The functions `drill` and `read` get these requests. They are the same in AWS an
 {"do": "replace", "machine": "i-0…"}               drain a machine, and have its group replace it
 {"do": "report"} or {"do": "report", "machine": …} open cases, or what happened to one machine
 {"do": "report", "incidents": true}                also recent incidents, with cause and result
+{"do": "report", "incidents": true, "since": TIME} those since then, and their totals
 {"do": "report", "machine": …, "evidence": true}   also what was saved when the machine failed
 {"do": "explain", "machine": "i-0…"}               facts, verdict, plan and refusal, without acting
 {"do": "explain"}                                  a summary of each machine, and the whole cluster
@@ -45,7 +46,7 @@ from functions.admin.drain_end import drain_end
 from functions.admin.explain import explain_cluster, explain_machine
 from functions.admin.failing_steps import failing_steps, failing_steps_of, remedy
 from functions.admin.health_checks import slow_health_checks
-from functions.admin.history import case_report, recent_incidents
+from functions.admin.history import case_report, recent_incidents, with_workloads
 from functions.admin.machine_names import ENDED_LATELY, find_machine, named_id
 from functions.admin.permissions import missing_permissions
 from functions.admin.ports import AdminPorts
@@ -69,6 +70,7 @@ from functions.admin.resuming import request_waiting_passes
 from functions.admin.shown import to_json_data
 from functions.admin.terminating import replace_machine, start_drill
 from functions.admin.versions_report import versions_report
+from functions.domain.incidents.records import RECORDS_KEPT
 from functions.domain.machine.facts import Absent, Pause, Unknown, read_or_unknown
 from functions.domain.machine.pause_settings import LONGEST_PAUSE, pauses_from_tags
 from functions.domain.objects.join_records import Invitation, launch_key
@@ -85,6 +87,7 @@ from functions.domain.objects.resources import (
     Role,
     instance_id,
 )
+from functions.domain.objects.timestamps import parse_timestamp
 from functions.domain.policy.instance_profiles import may_still_appear
 from functions.domain.policy.size_limit import size_warnings
 from functions.errors import FailureKind, PermanentError, RefusedError
@@ -98,7 +101,7 @@ _Verb = Literal[
 _FIELDS: Mapping[_Verb, set[str]] = {
     "drill": {"dry_run", "machine"},
     "replace": {"dry_run", "machine"},
-    "report": {"machine", "incidents", "evidence"},
+    "report": {"machine", "incidents", "since", "evidence"},
     "explain": {"machine"},
     "dead-letters": set(),
     "put-back": set(),
@@ -158,7 +161,8 @@ def handle(
             return replace_machine(_required(machine), admin, settings, dry_run=dry_run, now=now)
         case "report":
             listed = _flag(request, "incidents")
-            report = _report(machine, admin, settings.cluster, now, with_incidents=listed)
+            since = _since(request, now, is_allowed=listed and not machine)
+            report = _report(machine, admin, settings.cluster, now, since, with_incidents=listed)
             if _flag(request, "evidence"):
                 saved = admin.table.evidence(_required(machine), now=now)
                 report["evidence"] = [to_json_data(one) for one in saved]
@@ -234,15 +238,33 @@ def _flag(request: Mapping[str, Any], name: str) -> bool:
     return value
 
 
+def _since(request: Mapping[str, Any], now: datetime, *, is_allowed: bool) -> datetime | None:
+    """Return the start of the period. The caller's clock may differ, so it is kept within range."""
+    if "since" not in request:
+        return None
+    if not is_allowed:
+        raise PermanentError("'since' needs 'incidents', and does not go with 'machine'")
+    since = parse_timestamp(request["since"])
+    if since is None:
+        raise PermanentError(
+            f"'since' is {quoted(request['since'])}; it must be a time such as 2027-01-31T00:00:00Z"
+        )
+    return min(max(since, now - RECORDS_KEPT), now)
+
+
 def _report(
     machine: InstanceId | None,
     admin: AdminPorts,
     cluster: str,
     now: datetime,
+    since: datetime | None,
     *,
     with_incidents: bool,
 ) -> Report:
-    """Return the report about one machine, or with None about the cluster, from the table alone."""
+    """Return the report about one machine, or with None about the cluster.
+
+    Kubernetes is asked only about workloads, and the report does not depend on its answer.
+    """
     table = admin.table
     # The history comes first, so that a case which it shows as closed is not listed as open.
     history = table.history(machine) if machine else ()
@@ -257,8 +279,12 @@ def _report(
     elif not history:
         stored = table.load_instance_state(machine, now=now, cases=cases, pauses=())
         report["has_record"] = stored.record is not None
+    else:
+        shown = read_or_unknown(lambda: with_workloads(history, machine, admin.ports, now))
+        if not isinstance(shown, Unknown):
+            report["history"] = shown[-len(report["history"]) :]
     if with_incidents and not machine:
-        return {**report, **recent_incidents(cases, joins, ended, admin.ports, now)}
+        return {**report, **recent_incidents(cases, joins, ended, admin.ports, now, since)}
     return report
 
 

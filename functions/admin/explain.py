@@ -7,7 +7,7 @@ and only the first drains in full. So other plans show which steps are due, but 
 from __future__ import annotations
 
 from collections.abc import Iterator, Mapping
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 from datetime import datetime
 from functools import partial
 
@@ -16,6 +16,7 @@ from functions.admin.control_planes import without_others
 from functions.admin.other_hooks import OtherHooks, read_other_hooks, without_own_hook
 from functions.admin.outdated import OutdatedMachines, failure_findings, read_outdated
 from functions.admin.places_preview import without_place
+from functions.admin.workloads_report import ShortWorkloads, read_short_workloads
 from functions.control_planes.api_outage import explain_outage
 from functions.control_planes.control_plane_pass import decide_control_plane
 from functions.control_planes.leaving_voters import hook_ends
@@ -89,6 +90,7 @@ class Explanation:
     without_place: str | None = None
     other_hooks: OtherHooks | None = None
     possible_node: str | None = None
+    workloads: ShortWorkloads = field(default_factory=ShortWorkloads)
 
 
 @dataclass(frozen=True)
@@ -119,6 +121,7 @@ class Overview:
     renewals: tuple[Renewal, ...] | Unknown
     upkeep: Upkeep | None
     other_hooks: Mapping[InstanceId, OtherHooks]
+    workloads: ShortWorkloads
 
 
 def explain_machine(
@@ -147,12 +150,13 @@ def explain_machine(
         state = None if isinstance(view, Unknown) else view.state
     blocker = _blocker(cluster, ports, settings)
     alerts = active_alerts(cluster, [decision], state, blocker, ports, settings, now=now)
+    workloads = read_short_workloads(cluster, ports, settings.policy, now, machine)
     group = cluster.group_of.get(machine)
     names = {machine, decision.facts.node.name if isinstance(decision.facts.node, Node) else None}
     # An alert without machines concerns its group, or else the whole cluster.
     own = [
         alert
-        for alert in alerts
+        for alert in (*workloads.findings, *alerts)
         if names.intersection(alert.machines)
         or (not alert.machines and alert.message.attributes.group in ("", group))
     ]
@@ -175,6 +179,7 @@ def explain_machine(
         lacks.get(machine),
         other_hooks,
         cluster.possible_node(machine),
+        workloads,
     )
 
 
@@ -241,6 +246,8 @@ def explain_cluster(ports: Ports, settings: Settings, *, now: datetime) -> Overv
     if upkeep := _stored_upkeep(cluster, ports, settings.policy):
         alerts = (*alerts, *upkeep_findings(upkeep, cluster, settings.policy, now))
     other_hooks = read_other_hooks(decisions, ports)
+    workloads = read_short_workloads(cluster, ports, settings.policy, now)
+    alerts = (*workloads.findings, *alerts)
     return Overview(
         cluster=cluster,
         decisions=tuple(
@@ -254,7 +261,10 @@ def explain_cluster(ports: Ports, settings: Settings, *, now: datetime) -> Overv
         ),
         in_flight=used_slots(cluster.cases.values()),
         last_sweep=last_sweep if isinstance(last_sweep, datetime) else None,
-        alerts=(*alerts, *failure_findings(renewals, cluster.groups, outdated)),
+        alerts=(
+            *alerts,
+            *failure_findings(renewals, cluster.groups, outdated),
+        ),
         last_passes=last_passes,
         policy=settings.policy,
         restore=_open_restore(ports),
@@ -263,6 +273,7 @@ def explain_cluster(ports: Ports, settings: Settings, *, now: datetime) -> Overv
         renewals=renewals,
         upkeep=upkeep,
         other_hooks=other_hooks,
+        workloads=workloads,
     )
 
 

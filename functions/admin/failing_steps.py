@@ -11,8 +11,8 @@ from functools import partial
 
 from functions.admin.answers.machine import FailingStep
 from functions.admin.explain import Overview
-from functions.admin.incidents import step_names, time_of
 from functions.control_planes.plans.control_plane import plan_snapshot
+from functions.domain.incidents.incidents import step_names, time_of
 from functions.domain.machine.assess import VerdictKind
 from functions.domain.machine.facts import Unknown, read_or_unknown
 from functions.domain.objects.history import Entry, FailedCall

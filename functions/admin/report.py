@@ -31,6 +31,7 @@ from functions.admin.other_hooks import other_hooks_report
 from functions.admin.renewal_report import is_kept, outdated_report, renewals_report
 from functions.admin.restore_report import restore_report
 from functions.admin.shown import to_json_data
+from functions.admin.workloads_report import workload_fields
 from functions.control_planes.api_outage import api_address_warnings
 from functions.control_planes.upkeep.findings import Expiry, expiries
 from functions.domain.alerts.messages import Finding
@@ -81,6 +82,7 @@ def explained_report(explained: Explanation, history: Sequence[Entry] = ()) -> E
         "drain_end": None,
         "failing_steps": [],
         **outdated_report(explained.outdated),
+        **workload_fields(explained.workloads),
         "renewals": renewals_report(explained.renewals),
         "control_plane": to_json_data(explained.control_plane),
     }
@@ -95,6 +97,7 @@ def overview_report(
     joins = [join for join in every_join if join.is_open]
     suspended = [group for group in snapshot.groups if group.suspended_processes]
     planes = control_planes_report(snapshot, overview.control_plane, overview.policy, ec2)
+    workloads = workload_fields(overview.workloads)
     pauses = None
     if not isinstance(overview.pauses, Unknown):
         pauses = [_pause(pause) for pause in overview.pauses]
@@ -105,6 +108,8 @@ def overview_report(
         "held": overview.blocker,
         "machines": [_summary(decision, overview) for decision in overview.decisions],
         "alerts": [_alert(finding) for finding in overview.alerts],
+        "short_workloads": workloads["short_workloads"],
+        "workloads_unread": workloads["workloads_unread"],
         "groups": [_group(one, snapshot.groups, overview.policy, at) for one in snapshot.groups],
         "open_cases": [to_json_data(case) for case in snapshot.cases.values()],
         "joining": [to_json_data(join) for join in joins],

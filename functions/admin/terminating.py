@@ -15,9 +15,11 @@ from functions.domain.alerts.alert_texts import sentence
 from functions.domain.disruption.gate import Disruption, Purpose, Question
 from functions.domain.disruption.volumes import are_disposable, holders
 from functions.domain.etcd.ending import Hold, Needed
+from functions.domain.incidents.causes import IncidentCause
 from functions.domain.machine.assess import missing_readiness
 from functions.domain.machine.facts import ManagedGroups, Unknown, read_or_unknown
 from functions.domain.machine.restrictions import NEEDED_TO_REPLACE, Restrictions
+from functions.domain.objects.history import Entry
 from functions.domain.objects.resources import Group, InstanceId, Role
 from functions.domain.policy.policy import Mode
 from functions.errors import ConfigurationError, RefusedError, RetryableError
@@ -79,6 +81,7 @@ def start_drill(
     if dry_run:
         return {"would": "drill", **answer, **_risk(worker, group, admin, settings, now)}
     admin.power_switch.terminate_without_shutdown(worker)
+    _note_command(worker, IncidentCause.DRILL, admin, now)
     return {"did": "drill", **answer}
 
 
@@ -115,7 +118,20 @@ def replace_machine(
         return {"would": "replace", **answer, **_risk(machine, group, admin, settings, now)}
     if not admin.ports.autoscaling.terminate_for_replacement(machine, group.name):
         raise RefusedError(f"{machine} is no longer InService in {group.name}")
+    _note_command(machine, IncidentCause.REPLACE_COMMAND, admin, now)
     return {"did": "replace", **answer}
+
+
+def _note_command(
+    machine: InstanceId, command: IncidentCause, admin: AdminPorts, now: datetime
+) -> None:
+    """Write the command into the history, because AWS does not show who has asked.
+
+    `now` is before the termination, so the entry comes before those of the passes.
+    """
+    entry: Entry = {"asked_by": command.value}
+    if failure := read_or_unknown(lambda: admin.table.write_history(machine, now, entry)):
+        admin.ports.log.info("record_failed", machine=machine, reason=failure.reason)
 
 
 def _risk(

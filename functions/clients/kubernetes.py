@@ -161,6 +161,17 @@ class KubernetesClient:
     def pods_in(self, namespace: str) -> tuple[Pod, ...]:
         return tuple(map(_pod, workloads.pods_in(self._api, namespace)))
 
+    def pods_with(self, namespace: str, selector: str, *, most: int) -> tuple[Pod, ...]:
+        pods = self._api.list(
+            "list Pods",
+            "CoreV1Api",
+            "list_namespaced_pod",
+            most_a_page=most,
+            namespace=namespace,
+            label_selector=selector,
+        )
+        return tuple(map(_pod, islice(pods, most)))
+
     def exhausted_budgets(self) -> Mapping[str, frozenset[str]]:
         return workloads.exhausted_budgets(self._api)
 
@@ -192,7 +203,10 @@ class KubernetesClient:
         return pod_events.may_list_events(self._api)
 
     def events_of(self, pod: Pod) -> tuple[PodEvent, ...]:
-        return pod_events.events_of(self._api, pod)
+        return self.events_about(pod.namespace, pod.uid)
+
+    def events_about(self, namespace: str, uid: str) -> tuple[PodEvent, ...]:
+        return pod_events.events_about(self._api, namespace, uid)
 
     def version(self) -> str:
         return self._api.version()
@@ -590,6 +604,9 @@ def _pod(raw: dict[str, Any]) -> Pod:
     volumes = spec.get("volumes", [])
     media = {(one["emptyDir"] or {}).get("medium") for one in volumes if "emptyDir" in one}
     grace_s = spec.get("terminationGracePeriodSeconds", 30)
+    changed_at = parse_timestamp(workloads.condition(raw, "Ready").get("lastTransitionTime"))
+    deadline = parse_timestamp(metadata.get("deletionTimestamp"))
+    left_s = metadata.get("deletionGracePeriodSeconds", grace_s)
     return Pod(
         namespace=metadata["namespace"],
         name=metadata["name"],
@@ -606,7 +623,7 @@ def _pod(raw: dict[str, Any]) -> Pod:
         local_data=any("emptyDir" in volume for volume in volumes),
         local_data_in_memory=media == {"Memory"},
         opt_out_annotation=opt_outs[0] if opt_outs else None,
-        deletion_deadline=parse_timestamp(metadata.get("deletionTimestamp")),
+        deletion_deadline=deadline,
         created_at=parse_timestamp(metadata.get("creationTimestamp")),
         grace_period=timedelta(seconds=min(grace_s, _LONGEST_GRACE_S)),
         may_finish=spec.get("restartPolicy", "Always") != "Always",
@@ -643,9 +660,9 @@ def _pod(raw: dict[str, Any]) -> Pod:
         anti_affinity=pod_needs.anti_affinity_of(spec, metadata["namespace"]),
         has_other_rules=pod_needs.has_other_rules(spec),
         unschedulable=_unschedulable(workloads.condition(raw, "PodScheduled")),
-        unready_since=None
-        if _ready(raw)
-        else parse_timestamp(workloads.condition(raw, "Ready").get("lastTransitionTime")),
+        unready_since=None if _ready(raw) else changed_at,
+        ready_since=changed_at if _ready(raw) else None,
+        deleted_at=deadline and deadline - timedelta(seconds=min(left_s, _LONGEST_GRACE_S)),
     )
 
 

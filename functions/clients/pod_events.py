@@ -12,7 +12,6 @@ from functions.clients.workloads import condition
 from functions.domain.machine.known_lines import without_secrets
 from functions.domain.machine.sandboxes import PAST_SANDBOX, PodEvent
 from functions.domain.objects.printable import printable
-from functions.domain.objects.resources import Pod
 from functions.domain.objects.timestamps import parse_timestamp
 
 # The kubelet sets this when the sandbox exists and has its network (Kubernetes, "Pod Lifecycle").
@@ -35,13 +34,13 @@ def may_list_events(api: KubernetesApi) -> bool:
     return True
 
 
-def events_of(api: KubernetesApi, pod: Pod) -> tuple[PodEvent, ...]:
+def events_about(api: KubernetesApi, namespace: str, uid: str) -> tuple[PodEvent, ...]:
     events = api.list(
         "list Events",
         "EventsV1Api",
         "list_namespaced_event",
-        namespace=pod.namespace,
-        field_selector=f"regarding.uid={pod.uid}",
+        namespace=namespace,
+        field_selector=f"regarding.uid={uid}",
     )
     telling = (
         raw

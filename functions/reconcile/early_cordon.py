@@ -39,7 +39,9 @@ def cordon_early(
     now = clock()
     ports.log.info("step", step=step.NAME, reason=step.reason)
     alert_drain_started(step, decision.facts, ports, settings, at=now)
-    outcome = PassResult((CompletedStep(step, now),), reason="its drain has not begun")
+    outcome = PassResult(
+        (CompletedStep(step, now),), reason="its Node is cordoned, so the drain begins"
+    )
     record_pass(request, decision, outcome, ports, now=now)
 
 

@@ -3,14 +3,14 @@
 from __future__ import annotations
 
 from collections.abc import Callable
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 from datetime import datetime, timedelta
 from typing import assert_never
 
 from functions.domain.disruption.gate import Permit
 from functions.domain.machine.facts import Facts, Unknown
 from functions.domain.objects.history import FailedCall
-from functions.domain.objects.resources import Node
+from functions.domain.objects.resources import Node, Pod
 from functions.errors import ConfigurationError, FailureKind, RefusedError, RetryableError
 from functions.reconcile.plan import (
     IMMEDIATELY,
@@ -135,7 +135,8 @@ class PassResult:
     `refused` means that another machine or pass holds what a step needs, such as a slot.
     `waits_in` names the step that waits for something else, such as a disruption budget.
     `failure` is the call or the read that has ended the pass.
-    `failed_steps` are for the history only. They do not make the pass count as failed.
+    `failed_steps` are for the history only. They do not make the pass count as failed. So are the
+    `removed` pods, each with the time at which it was evicted, deleted or marked.
     """
 
     completed: tuple[CompletedStep, ...]
@@ -146,6 +147,7 @@ class PassResult:
     waits_in: str = ""
     failure: Failure | None = None
     failed_steps: tuple[Failure, ...] = ()
+    removed: tuple[tuple[Pod, datetime], ...] = field(default=(), compare=False)
 
     @property
     def is_waiting(self) -> bool:
@@ -194,9 +196,12 @@ def execute(
     """
     done: list[CompletedStep] = []
     failures: list[Failure] = []
+    removed: list[tuple[Pod, datetime]] = []
 
     def result(after: timedelta | None = None, reason: str = "") -> PassResult:
-        return PassResult(tuple(done), after, reason, failed_steps=tuple(failures))
+        return PassResult(
+            tuple(done), after, reason, failed_steps=tuple(failures), removed=tuple(removed)
+        )
 
     answers = drain.EvictionAnswers()
     for step in plan.steps:
@@ -207,7 +212,8 @@ def execute(
         alerts = WatchedAlerts(ports.alerts)
         used = replace(ports, alerts=alerts) if isinstance(step, _ONLY_ALERT) else ports
         try:
-            outcome = _run_step(step, facts, permit, used, settings, clock(), answers=answers)
+            at = clock()
+            outcome = _run_step(step, facts, permit, used, settings, at, answers=answers)
         except RefusedError as error:
             # If the repair of an unhealthy machine is refused, wait for the sweep. Each pass for a
             # repair reads the whole cluster, which is expensive.
@@ -218,6 +224,8 @@ def execute(
             reason = f"{step.NAME} failed: {error}"
             failure = Failure(step.NAME, str(error), error.kind)
             return replace(result(LATER, reason), failed=True, failure=failure)
+        if not isinstance(outcome, Unchanged):
+            removed += ((pod, at) for pod in _pods_removed_by(step, answers))
         if failed := outcome if isinstance(outcome, Failed) else alerts.failed:
             failures.append(Failure(step.NAME, failed.cause, failed.kind))
         if isinstance(outcome, MustWait):
@@ -227,6 +235,15 @@ def execute(
             done.append(CompletedStep(step, time_for_record(clock)))
             ports.log.info("step", step=step.NAME, reason=step.reason)
     return result()
+
+
+def _pods_removed_by(step: Step, answers: drain.EvictionAnswers) -> list[Pod]:
+    if isinstance(step, Evict):
+        blocked = {one.pod.uid for one in answers.blocked}
+        return [pod for pod in step.pods if pod.uid not in blocked]
+    if isinstance(step, DeletePods | DeleteRemainingPods | MovePods | MarkPods):
+        return list(step.pods)
+    return []
 
 
 def _run_step(

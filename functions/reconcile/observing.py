@@ -9,6 +9,9 @@ from collections.abc import Set
 from dataclasses import replace
 from datetime import datetime
 
+from functions.domain.incidents.causes import cause_of
+from functions.domain.incidents.lost_pods import removed_pods, stopped_pods
+from functions.domain.incidents.records import News
 from functions.domain.machine.assess import Verdict, VerdictKind
 from functions.domain.machine.facts import Absent, Facts, Unknown, read_or_unknown
 from functions.domain.machine.observation import Observation
@@ -87,7 +90,16 @@ def record_observation(
     }
     if is_drained:
         entry["found_drain"] = True
+    if cause := cause_of(verdict, facts):
+        entry["cause_code"] = cause.value
+    lost = stopped_pods(facts.known_pods, now)
+    if verdict.kind is VerdictKind.DEAD:
+        # A cloud controller may delete the Node and its pods before the next sweep.
+        lost = removed_pods((pod, now) for pod in facts.known_pods)
+    if lost:
+        entry["lost_pods"] = lost
     store.write_history(machine, now, entry)
+    store.save_incident_news(News(machine, group, now))
 
 
 def end_observations(workers_needing_pass: Set[InstanceId], store: Table, *, now: datetime) -> None:

@@ -7,15 +7,18 @@ from dataclasses import replace
 from datetime import datetime, timedelta
 
 from functions.domain.alerts import alert_texts
+from functions.domain.incidents.causes import cause_of
+from functions.domain.incidents.lost_pods import removed_pods, stopped_pods
+from functions.domain.incidents.records import News
 from functions.domain.machine.assess import VerdictKind
-from functions.domain.machine.facts import Unknown
+from functions.domain.machine.facts import Unknown, read_or_unknown
 from functions.domain.machine.machine_evidence import Occasion, has_failed
 from functions.domain.machine.pause_settings import (
     ANNOTATION_PAUSE_KEPT,
     annotation_pause_key,
     is_paused_by_annotation,
 )
-from functions.domain.objects.history import DoneStep, Entry
+from functions.domain.objects.history import DoneStep, Entry, LostPod
 from functions.domain.objects.requests import ReconcileRequest
 from functions.domain.objects.resources import InstanceId, Node
 from functions.errors import (
@@ -36,17 +39,29 @@ from functions.reconcile.observe_workloads import note_refusal
 from functions.reconcile.observing import is_trouble, record_observation, shows_drain
 from functions.reconcile.plan import (
     STEP_WORDS,
+    AwaitReplacement,
+    CloseCase,
     CompleteHook,
+    Cordon,
     DeletePods,
+    DeleteRepairRecord,
     OpenCase,
+    RecordFailedLaunch,
     RecordRebalanceNotice,
+    RemoveMarks,
     Step,
+    UnmarkPods,
 )
 from functions.reconcile.ports import Ports
 from functions.reconcile.steps.evidence import EvidenceSaver
 from functions.settings import Settings
 
 _WAIT_WRITTEN_EVERY = timedelta(hours=1)
+_DRAIN_REMEMBERED = timedelta(days=1)
+# A case has two of these, so that one lost write does not hide it from the sweep.
+_LAST_STEPS = (
+    AwaitReplacement, CloseCase, RemoveMarks, UnmarkPods, DeleteRepairRecord, RecordFailedLaunch,
+)  # fmt: skip
 # This history names the machines that look healthy although a step for them has failed.
 FAILURE_HINTS = InstanceId("failure-hints")
 
@@ -86,7 +101,21 @@ def record_pass(
         refusal_reported = _record(request, decision, outcome, ports, now=now)
     except (RetryableError, ConfigurationError) as error:
         ports.log.info("record_failed", machine=request.instance, reason=str(error))
+    else:
+        _tell_sweep(decision, outcome, ports, now=now)
     _create_node_events(decision, outcome, ports, refused=refusal_reported, now=now)
+
+
+def _tell_sweep(decision: Decision, outcome: PassResult, ports: Ports, *, now: datetime) -> None:
+    """Tell the sweep of an incident that has ended, because it may have begun after the last one.
+
+    The sweep finds lasting incidents by itself. So no step of a repair waits for this call.
+    """
+    if any(isinstance(done.step, _LAST_STEPS) for done in outcome.completed):
+        facts, group = decision.facts, decision.verdict.group
+        news = News(facts.instance_id, group.name if group else facts.recorded_group or "", now)
+        if failure := read_or_unknown(lambda: ports.store.save_incident_news(news)):
+            ports.log.info("record_failed", machine=news.instance, reason=failure.reason)
 
 
 def record_steps(
@@ -177,6 +206,28 @@ def _is_new_wait(
     return ports.store.flag_set_at(key, now=now) is None
 
 
+def _is_drained(decision: Decision) -> bool:
+    facts, pods = decision.facts, decision.facts.pods
+    is_leaving = decision.verdict.kind is VerdictKind.LEAVING and not facts.is_stopping
+    if not is_leaving or facts.draining_since is None or isinstance(pods, Unknown):
+        return False
+    return not any(pod.blocks_drain for pod in pods)
+
+
+def _ends_drain_without_step(decision: Decision, ports: Ports, now: datetime) -> bool:
+    """Return whether this is the first pass that finds the Node empty after a notice of AWS.
+
+    No step may follow for minutes. The history would then end with pods that are not gone yet.
+    """
+    facts, node = decision.facts, decision.facts.node
+    if not (_is_drained(decision) and isinstance(node, Node) and node.notice):
+        return False
+    key = f"drained#{facts.instance_id}#{facts.draining_since}"
+    return not ports.store.flag_set_at(key, now=now) and ports.store.acquire_once(
+        key, now=now, within=_DRAIN_REMEMBERED
+    )
+
+
 def _waits_or_fails(outcome: PassResult) -> bool:
     return outcome.is_waiting or outcome.failed or bool(outcome.failed_steps)
 
@@ -235,8 +286,9 @@ def _record(
     if not outcome.failed and outcome.failure and outcome.failure.kind.is_refusal_of_kubernetes:
         # `regrow status` reads with other permissions, so only the history tells it about this.
         outcome = replace(outcome, waits_in=outcome.waits_in or READING)
-    is_worth_storing = outcome.completed or refusal or _is_new_wait(request, outcome, ports, now)
-    if not is_worth_storing:
+    has_acted = outcome.completed or removed_pods(outcome.removed)
+    is_worth_storing = has_acted or refusal or _is_new_wait(request, outcome, ports, now)
+    if not (is_worth_storing or _ends_drain_without_step(decision, ports, now)):
         return False
     _write_history(request, decision, outcome, ports, now=now)
     if _fails_unseen(decision, outcome):
@@ -270,10 +322,16 @@ def _write_history(
         "steps": steps,
         "then": outcome.reason,
     }
+    if cause := cause_of(decision.verdict, decision.facts):
+        entry["cause_code"] = cause.value
+    if lost := _lost_pods(decision, outcome):
+        entry["lost_pods"] = lost
     if decision.refusal and decision.refusal.continues_when:
         entry["lifted_by"] = decision.refusal.continues_when
     if shows_drain(decision.verdict, decision.facts):
         entry["found_drain"] = True
+    if _is_drained(decision):
+        entry["is_drained"] = True
     if outcome.waits_in:
         entry["waits_in"] = outcome.waits_in
     if outcome.failure:
@@ -283,6 +341,16 @@ def _write_history(
         if not (steps or decision.refusal or outcome.is_waiting or outcome.failed):
             del entry["verdict"], entry["reason"]
     ports.store.write_history(request.instance, now, entry)
+
+
+def _lost_pods(decision: Decision, outcome: PassResult) -> list[LostPod]:
+    """Return the pods that the pass has removed, or that it finds lost when it begins a case."""
+    facts, lost = decision.facts, removed_pods(outcome.removed)
+    if any(isinstance(done.step, OpenCase | Cordon) for done in outcome.completed):
+        known = {pod["uid"] for pod in lost}
+        others = (pod for pod in facts.known_pods if pod.uid not in known)
+        lost += stopped_pods(others, facts.observed_at)
+    return lost
 
 
 def _done_step(step: Step, at: datetime) -> DoneStep:

@@ -42,6 +42,7 @@ from functions.domain.etcd.membership import Membership
 from functions.domain.etcd.rehearsal import Rehearsal, RehearsalReport, Rehearsals
 from functions.domain.etcd.restore import Action, MachineState, Restore, RestoreRequest
 from functions.domain.etcd.upkeep import Report, Task, Upkeep
+from functions.domain.incidents.records import IncidentRecord, News, OpenRecords
 from functions.domain.machine.confirmed_conditions import ConditionRecord
 from functions.domain.machine.facts import (
     Absent,
@@ -359,6 +360,12 @@ class Kubernetes(Protocol):
 
     def pods_in(self, namespace: str) -> tuple[Pod, ...]: ...
 
+    def pods_with(self, namespace: str, selector: str, *, most: int) -> tuple[Pod, ...]:
+        """Return the first pods that a label selector matches. An empty one matches all."""
+
+    def events_about(self, namespace: str, uid: str) -> tuple[PodEvent, ...]:
+        """Return the warnings about any object, such as a Job."""
+
     def node_events(self, node_name: str) -> list[str]:
         """Return a line for each Event about the Node, oldest first."""
 
@@ -608,7 +615,32 @@ class Backups(Protocol):
         """Undo `grant`. It is success if nothing was granted."""
 
 
-class Table(Protocol):
+class IncidentRecords(Protocol):
+    """The records of incidents and their workloads. No decision about a machine reads them."""
+
+    def open_incidents(self) -> OpenRecords: ...
+
+    def begin_incident_records(self, at: datetime) -> None:
+        """Note from when on the records are complete, unless that is noted already."""
+
+    def save_incident_news(self, news: News) -> None: ...
+
+    def delete_incident_news(self, news: News) -> None:
+        """Delete the news, unless a pass has written later ones."""
+
+    def save_open_incident(self, record: IncidentRecord) -> None: ...
+
+    def delete_open_incident(self, record: IncidentRecord) -> None: ...
+
+    def save_finished_incident(self, record: IncidentRecord) -> None: ...
+
+    def finished_incident(self, key: str) -> IncidentRecord | None: ...
+
+    def finished_incidents(self) -> Iterator[IncidentRecord]:
+        """Yield them by their start, newest first. The pages are read during the iteration."""
+
+
+class Table(IncidentRecords, Protocol):
     """Regrow's own records, which hold what AWS and Kubernetes do not know.
 
     functions/clients/table/state_store.py lists the items and their keys.
@@ -1010,3 +1042,10 @@ class Ports:
     """Makes a thread pool, so that a pass can make several calls at the same time."""
     sleep: Callable[[float], None] = time.sleep
     """Waits for so many seconds. A model moves its own time instead."""
+    timer: Callable[[], float] = time.monotonic
+    """Returns seconds since some start, for work that must end in time."""
+
+    def clock_from(self, now: datetime) -> Callable[[], datetime]:
+        """Return a clock that shows `now` at this moment."""
+        began_s = self.timer()
+        return lambda: now + timedelta(seconds=self.timer() - began_s)

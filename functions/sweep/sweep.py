@@ -60,6 +60,7 @@ from functions.sweep.findings import (
 from functions.sweep.group_checks import check_group, known_groups
 from functions.sweep.group_setup import groups_to_check
 from functions.sweep.image_check import check_images
+from functions.sweep.incident_check import check_incidents
 from functions.sweep.metrics import publish_metrics
 from functions.sweep.restore_check import check_restore
 from functions.sweep.snapshot_check import check_frequent_snapshots, check_snapshot
@@ -101,8 +102,9 @@ def run_sweep(ports: Ports, settings: Settings, *, now: datetime) -> SweepResult
 
     The requests go out first, so that a later failure does not delay a machine. The sweep also
     resumes suspended launches, lets `approve` decide pending certificate requests, and publishes
-    the metrics.
+    the metrics. At last it measures workloads.
     """
+    clock = ports.clock_from(now)
     cluster = with_memory(read_cluster(ports, settings.cluster, now=now), ports, now=now)
     found = find_work(
         cluster, settings.cluster, settings.policy, max_in_flight=settings.max_in_flight, now=now
@@ -186,6 +188,8 @@ def run_sweep(ports: Ports, settings: Settings, *, now: datetime) -> SweepResult
     # Count the sweep last. If the alert above fails, the alarm for missing sweeps notifies the
     # operator.
     ports.log.count("Sweeps")
+    if not found.stopped_reason:
+        check_incidents(cluster, ports, settings.policy, clock, now=now)
     return found
 
 

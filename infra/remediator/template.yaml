@@ -407,7 +407,7 @@ Resources:
         Resource: !GetAtt Table.Arn
         Condition:
          ForAllValues:StringLike:
-          dynamodb:LeadingKeys: [case, flight, machine, ended, said, aside, abandoned, admission, control-plane, doubt, observed, restore, restore-request, renewal, evicted, brake, saved-volumes, "history#*"]
+          dynamodb:LeadingKeys: [case, flight, machine, ended, said, aside, abandoned, admission, control-plane, doubt, observed, restore, restore-request, renewal, evicted, brake, saved-volumes, open-incident, "history#*"]
       - {Effect: Allow, Action: "sns:Publish", Resource: [!Ref Topic, !Ref PagerTopic]}
    # IAM cannot limit a document to some machines. But those for control planes find no etcd on a worker.
    - PolicyName: ask-machines
@@ -483,11 +483,11 @@ Resources:
       - Effect: Allow
         Action: dynamodb:PutItem
         Resource: !GetAtt Table.Arn
-        Condition: {"ForAllValues:StringEquals": {"dynamodb:LeadingKeys": [machine, said, aside, brake, observed, snapshot-timer, saved-volumes, "history#cluster"]}}
+        Condition: {"ForAllValues:StringEquals": {"dynamodb:LeadingKeys": [machine, said, aside, brake, observed, snapshot-timer, saved-volumes, open-incident, incident, "history#cluster"]}}
       - Effect: Allow
         Action: dynamodb:DeleteItem
         Resource: !GetAtt Table.Arn
-        Condition: {"ForAllValues:StringEquals": {"dynamodb:LeadingKeys": [said, aside, abandoned, saved-volumes]}}
+        Condition: {"ForAllValues:StringEquals": {"dynamodb:LeadingKeys": [said, aside, abandoned, saved-volumes, open-incident]}}
       - {Effect: Allow, Action: "ec2:DescribeSnapshots", Resource: "*"}
       - Effect: Allow
         Action: ec2:DeleteSnapshot
@@ -578,7 +578,7 @@ Resources:
       - Effect: Allow
         Action: dynamodb:PutItem
         Resource: !GetAtt Table.Arn
-        Condition: {"ForAllValues:StringEquals": {"dynamodb:LeadingKeys": [pause, invitation, restore-request, renewal-request]}}
+        Condition: {"ForAllValues:StringLike": {"dynamodb:LeadingKeys": [pause, invitation, restore-request, renewal-request, "history#i-*"]}}
       - Effect: Allow
         Action: dynamodb:DeleteItem
         Resource: !GetAtt Table.Arn

@@ -2,29 +2,43 @@
 
 from __future__ import annotations
 
+import re
 from datetime import UTC, datetime, timedelta
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, cast
 
 import click
 
-from regrow.commands.options import minutes_of, of_a_cluster, with_html
+from regrow.commands.options import minutes_of, of_a_cluster, with_its_folder
 from regrow.installation import Installation, Target, refuse_unknown_machine
 
 if TYPE_CHECKING:
     from functions.admin.answers.history import Report, SavedEvidence
 
+_MOST_DAYS = 400
+"""The table keeps the records of incidents for so long."""
+_ROWS_OF_LONG_PERIOD = 20
+
 
 @click.command()
 @click.argument("machine", required=False)
 @click.option("--wait", is_flag=True, help="Show each step until nothing is left to do.")
-@click.option("--since", metavar="TIME", help="Leave out what ended earlier, such as 2h or 7d.")
+@click.option(
+    "--since",
+    metavar="TIME",
+    help="Leave out what ended earlier, such as 2h or 30d. Without a machine, add totals.",
+)
 @click.option(
     "--evidence",
     is_flag=True,
     help="Show what was saved when the machine failed, such as its logs.",
 )
-@with_html
+@click.option(
+    "--html",
+    type=click.Path(dir_okay=False, writable=True, path_type=Path),
+    callback=with_its_folder,
+    help="Write a page about the machine, or about the period of --since, to this file.",
+)
 @of_a_cluster
 def history(
     target: Target,
@@ -38,18 +52,19 @@ def history(
     """Show what Regrow did about a machine and why.
 
     MACHINE is an instance id, the name of a Node or an address. Without it, list the open cases,
-    and the incidents of the last 7 days with cause, duration and result.
+    and the incidents of the last 7 days with cause, duration and result. With --since, also add up
+    by cause and by workload how long workloads had no Ready pod, for up to 400 days.
     """
-    if since and (wait or html):
+    if machine and since and (wait or html):
         raise click.UsageError("--wait and --html show the whole case. Leave out --since.")
     if evidence and (machine is None or wait):
         raise click.UsageError("--evidence needs a machine, and does not go with --wait.")
+    if machine is None and (wait or (html and not since)):
+        raise click.UsageError("--wait and --html need a machine. --html also goes with --since.")
     start = _start_of_period(since)
     installation = target.installation()
     if machine is None:
-        if wait or html:
-            raise click.UsageError("--wait and --html need a machine.")
-        _show_overview(installation, start, target.output)
+        _show_overview(installation, start, target.output, html)
         return
     from regrow.operations.following import follow, read_patiently
     from regrow.texts import history_text
@@ -103,13 +118,20 @@ def _read_evidence(
     ]
 
 
-def _show_overview(installation: Installation, start: datetime | None, output: str) -> None:
-    answer = installation.begin_reading({"do": "report", "incidents": True})
+def _show_overview(
+    installation: Installation, start: datetime | None, output: str, html: Path | None
+) -> None:
+    period = {"since": start.isoformat()} if start else {}
+    answer = installation.begin_reading({"do": "report", "incidents": True, **period})
     from regrow.texts import history_text
+    from regrow.texts.case_page import write_page
     from regrow.texts.output import show
 
     report = _since(start, answer())
-    show(report, history_text.open_cases(report), output)
+    # Whoever asks for weeks wants the totals.
+    is_long = start is not None and datetime.now(UTC) - start > timedelta(days=8)
+    show(report, history_text.open_cases(report, _ROWS_OF_LONG_PERIOD if is_long else None), output)
+    write_page(report, html)
 
 
 def _start_of_period(since: str | None) -> datetime | None:
@@ -119,8 +141,17 @@ def _start_of_period(since: str | None) -> datetime | None:
     """
     if not since:
         return None
-    period = timedelta(minutes=minutes_of(since))
+    period = timedelta(minutes=_minutes_of(since))
     return datetime.now(UTC) - period
+
+
+def _minutes_of(since: str) -> int:
+    """Also accept more days than a pause may have."""
+    if not (days := re.fullmatch(r"(\d{1,9})d", since)):
+        return minutes_of(since)
+    if not 1 <= int(days[1]) <= _MOST_DAYS:
+        raise click.BadParameter(f"{since} is not a period from 1d to {_MOST_DAYS}d.")
+    return int(days[1]) * 24 * 60
 
 
 def _since(start: datetime | None, report: Report) -> Report:

@@ -60,7 +60,8 @@ def status(
     Nothing is changed.
 
     Exit status: 0 healthy, 1 in trouble, 3 not read. An alert counts as trouble while its cause
-    lasts. Machines that join or leave as they should do not, for example when a group scales.
+    lasts. So does a workload that a drain or a lost machine has left without a Ready pod. Machines
+    that join or leave as they should do not, for example when a group scales.
     """
     if wait and watch:
         raise click.UsageError("Use --wait or --watch, not both.")

@@ -9,11 +9,12 @@ from pathlib import Path
 import click
 
 from functions.admin.answers.history import Report
-from functions.admin.incidents import Incident, incidents, step_names, time_of
+from functions.domain.incidents.incidents import Incident, incidents, step_names, time_of
 from functions.domain.objects.printable import printable
 from regrow.texts.evidence_text import sections, summary
 from regrow.texts.page import Event, Page, Phase, render
-from regrow.texts.timeline import outcome, timeline
+from regrow.texts.timeline import outcome, timeline, workload_lines
+from regrow.texts.totals_text import totals_page
 
 _BEFORE_FIRST_STEP = timedelta(minutes=1)
 """Evidence has the time at which its step began, and a history the time at which it ended."""
@@ -53,8 +54,8 @@ def write_page(report: Report, file: Path | None) -> None:
     to standard error, so that it does not mix with the command's output.
     """
     if file:
-        page = case_page(report)
-        file.write_text(render(page), encoding="utf-8")
+        text = totals_page(report) if "totals" in report else render(case_page(report))
+        file.write_text(text, encoding="utf-8")
         click.echo(f"written: {printable(str(file))}", err=True)
 
 
@@ -69,7 +70,8 @@ def case_page(report: Report) -> Page:
         return Page(title, "Regrow has recorded no incident of this machine.", "", (), ())
     incident = found[-1]
     events = []
-    for line in timeline(incident.entries):
+    unfinished = () if incident.is_closed else workload_lines(incident)
+    for line in (*timeline(incident.entries), *unfinished):
         text = f"{line.text}: {line.why}" if line.why else line.text
         events.append(Event(_seconds(incident, line.at), "Regrow", "\n".join((text, *line.quoted))))
     end = outcome(incident)

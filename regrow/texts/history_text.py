@@ -9,13 +9,15 @@ from itertools import groupby
 from rich.console import Group, RenderableType
 
 from functions.admin.answers.history import IncidentReport, ObservationReport, Report
-from functions.admin.incidents import DRAINED_BY_OTHERS, incidents
+from functions.domain.incidents.incidents import DRAINED_BY_OTHERS, incidents
 from functions.domain.objects.durations import duration_text
 from functions.domain.objects.history import Entry
 from functions.domain.objects.printable import excerpt, printable
 from regrow.texts.output import table
-from regrow.texts.timeline import Line, outcome, timeline
-from regrow.texts.words import plan_text
+from regrow.texts.timeline import Line, outcome, timeline, workload_lines
+from regrow.texts.totals_text import totals_text
+from regrow.texts.words import minute_text, plan_text
+from regrow.texts.workloads_text import harm, with_harm
 
 _CAUSE_LENGTH = 60
 _SAME_DEPARTURE = timedelta(minutes=10)
@@ -26,8 +28,10 @@ def history(entries: Sequence[Entry], start: datetime | None) -> str:
     every_line = list(timeline(entries))
     # After a failed launch or an uncordon, more may follow, so `timeline` has no result for them.
     last = next(reversed(list(incidents(entries))), None)
-    if last and last.result and not last.is_closed:
-        every_line.append(Line(last.last_at, last.last_at, outcome(last)))
+    if last and not last.is_closed:
+        every_line += workload_lines(last)
+        if last.result:
+            every_line.append(Line(last.last_at, last.last_at, outcome(last)))
     lines = (line for line in every_line if start is None or line.written_at >= start)
     days = (
         "\n".join((f"{day} (UTC)", *map(str, of_day)))
@@ -36,8 +40,8 @@ def history(entries: Sequence[Entry], start: datetime | None) -> str:
     return "\n\n".join(days)
 
 
-def open_cases(report: Report) -> RenderableType:
-    """Return every machine that Regrow works on, and what happened lately."""
+def open_cases(report: Report, most: int | None = None) -> RenderableType:
+    """Return every machine that Regrow works on, the `most` latest incidents, and any totals."""
     parts: list[RenderableType] = []
     if report["open_cases"] or report["joining"]:
         parts.append(_in_progress(report))
@@ -47,11 +51,15 @@ def open_cases(report: Report) -> RenderableType:
         parts.append("No case is open, and no machine is joining.")
     if rows := sorted(_recent(report), key=lambda row: row[0], reverse=True):
         recent = table("BEGAN (UTC)", "MACHINE", "GROUP", "TOOK", "CAUSE", "RESULT")
-        for at, *cells in rows:
-            recent.add_row(_minute(at), *cells)
+        for at, *cells in rows[:most]:
+            recent.add_row(minute_text(at), *cells)
         parts += [recent, "`regrow history MACHINE` shows each step."]
+        if most and len(rows) > most:
+            parts.append(f"These are the latest {most}. With -o json, you get up to 1,000.")
     if not_read := report.get("histories_not_read"):
         parts.append(f"This list may lack incidents. Histories that were not read: {not_read}.")
+    if "totals" in report:
+        parts += totals_text(report["totals"])
     return _with_blank_lines(parts)
 
 
@@ -60,13 +68,16 @@ def _in_progress(report: Report) -> RenderableType:
 
     For a case, SINCE is the time at which it was opened, and STATE is its phase.
     """
-    causes = {one["instance"]: _cause(one) for one in reversed(report.get("incidents", ()))}
+    causes = {
+        one["instance"]: "; ".join(filter(None, (_cause(one), harm(one["impact"]))))
+        for one in reversed(report.get("incidents", ()))
+    }
     rows = table("MACHINE", "GROUP", "SINCE (UTC)", "STATE", "CAUSE")
     for case in report["open_cases"]:
-        machine, since = case["instance"], _minute(case["opened_at"])
+        machine, since = case["instance"], minute_text(case["opened_at"])
         rows.add_row(machine, case["group"] or "", since, case["phase"], causes.get(machine, ""))
     for join in report["joining"]:
-        rows.add_row(join["instance"], join["group"], _minute(join["issued_at"]), "joining")
+        rows.add_row(join["instance"], join["group"], minute_text(join["issued_at"]), "joining")
     return rows
 
 
@@ -100,10 +111,17 @@ def _recent(report: Report) -> Iterator[tuple[str, ...]]:
                 incident["group"],
                 took,
                 _cause(incident),
-                incident["result"] or "",
+                with_harm(incident["result"] or "", incident["impact"]),
             )
         elif machine not in with_case:
-            yield began_at, machine, incident["group"], "", _cause(incident), "not ended"
+            yield (
+                began_at,
+                machine,
+                incident["group"],
+                "",
+                _cause(incident),
+                with_harm("not ended", incident["impact"]),
+            )
     with_incident = {incident["instance"] for incident in listed}
     for ended in report.get("ended", ()):
         if ended["instance"] not in with_incident:
@@ -112,10 +130,6 @@ def _recent(report: Report) -> Iterator[tuple[str, ...]]:
 
 def _cause(incident: IncidentReport) -> str:
     return excerpt(incident["cause"], _CAUSE_LENGTH)
-
-
-def _minute(at: str) -> str:
-    return f"{datetime.fromisoformat(at):%Y-%m-%d %H:%M}"
 
 
 def observed(observations: Sequence[ObservationReport], group: str) -> str:

@@ -8,7 +8,8 @@ from textwrap import indent
 from functions.admin.answers.machine import ExplainedMachine, PlannedStep
 from functions.admin.cluster_health import own_alerts
 from functions.domain.alerts.alert_texts import sentence
-from regrow.texts import obstacles_text
+from functions.domain.incidents.shortages import WORKLOAD_DOWN
+from regrow.texts import obstacles_text, workloads_text
 from regrow.texts.output import NOT_INSTALLED, waits
 from regrow.texts.renewal_text import progress
 from regrow.texts.words import (
@@ -53,7 +54,8 @@ def explanation(report: ExplainedMachine, *, installed: bool) -> str:
     if report["outdated"]:
         lines += ["", f"It is outdated, because {report['outdated_reason']}."]
         lines += map(progress, report["renewals"] or ())
-    for alert in alerts:
+    lines += workloads_text.short_workloads(report)
+    for alert in (one for one in alerts if one["alert"] != WORKLOAD_DOWN):
         lines += ["", f"Alert: {alert['subject']}", indent(alert["text"], "    ")]
     if not installed:
         lines += ["", f"{NOT_INSTALLED} Nothing was changed."]

@@ -241,5 +241,11 @@ td:first-child { white-space: nowrap; color: var(--quiet); }
 td:nth-child(2) { white-space: nowrap; } td:last-child { white-space: pre-line; }
 summary { cursor: pointer; margin: .4rem 0; } .wide td { white-space: normal; }
 .wide td:nth-child(-n + 2) { white-space: nowrap; }
+th { text-align: left; font-size: .7rem; color: var(--quiet); padding: 0 .6rem .3rem 0;
+  vertical-align: bottom; overflow-wrap: normal; }
+.totals tr td { white-space: nowrap; color: var(--text); }
+.totals tr .text { white-space: normal; }
+.chart { font-size: .8rem; } .chart svg { display: block; width: 100%; height: 8rem;
+  border-top: 1px dashed var(--line); border-bottom: 1px solid var(--line); }
 pre { white-space: pre-wrap; font-size: .85rem; }
 """

@@ -24,6 +24,7 @@ from functions.admin.cluster_health import (
     sweep_age,
 )
 from functions.domain.alerts.alert_texts import named
+from functions.domain.incidents.shortages import WORKLOAD_DOWN
 from functions.domain.machine.pause_settings import UPGRADE_PAUSE_REASON
 from functions.domain.objects.durations import duration_text
 from functions.errors import FailureKind
@@ -38,11 +39,13 @@ from regrow.texts import (
     renewal_text,
     restore_text,
     versions_text,
+    workloads_text,
 )
 from regrow.texts.output import NOT_INSTALLED, indented, state_of, table, waits
 from regrow.texts.words import (
     ONLY_REBALANCING,
     REPORTS,
+    counted,
     plan_text,
     report_text,
     time_text,
@@ -70,13 +73,15 @@ _PROBLEMS = {
 def summary(overview: OverviewReport) -> str:
     """Return the state of the cluster in a few words.
 
-    It names only the first that applies: machines in trouble, the worst problem of the cluster,
-    an alert, or machines that join or leave.
+    It names only the first that applies: workloads without a Ready pod, machines in trouble, the
+    worst problem of the cluster, an alert, or machines that join or leave.
     """
     health = health_of(overview)
     is_etcd_away = overview["restore"] or overview["quorum_lost_since"]
     if (zone := _impaired_zone(health)) and not is_etcd_away:
         return zone["subject"]
+    if health.down and not (overview["held"] or is_etcd_away):
+        return workloads_text.summary(health.down)
     in_trouble = 0 if overview["held"] or is_etcd_away else health.count_in_trouble
     if in_trouble == 1:
         return "1 machine needs something"
@@ -92,6 +97,8 @@ def summary(overview: OverviewReport) -> str:
     moving = health.machines
     if blocked := sum(map(is_eviction_refused, moving)):
         return f"{len(moving)} joining or leaving, {blocked} waiting to evict pods"
+    if short := overview["short_workloads"]:
+        return f"{counted(len(short), 'workload')} short of Ready pods"
     if moving:
         return f"no trouble, {len(moving)} joining or leaving"
     if not_ready := _not_ready(overview["other_nodes"]):
@@ -133,8 +140,8 @@ def status(overview: OverviewReport, *, region: str, installed: bool) -> Rendera
 def _status(overview: OverviewReport, region: str, installed: bool) -> Iterator[RenderableType]:
     """Yield the parts of `regrow status` from top to bottom. An empty text is a blank line.
 
-    The order is: heading, an impaired zone, groups, control planes, problems of the cluster, single
-    machines, outdated ones, alerts, pauses, and suspended processes.
+    The order is: heading, an impaired zone, groups, control planes, problems of the cluster,
+    workloads, single machines, outdated ones, alerts, pauses, and suspended processes.
     """
     health = health_of(overview)
     yield _title(overview, region)
@@ -161,6 +168,7 @@ def _status(overview: OverviewReport, region: str, installed: bool) -> Iterator[
         yield ""
         yield restore_text.progress(restore)
     if knows_machines:
+        yield from workloads_text.short_workloads(overview)
         yield from _machines_and_nodes(overview, health, installed)
         yield from renewal_text.in_status(overview, installed=installed)
     yield from versions_text.in_status(overview)
@@ -185,7 +193,9 @@ def _status(overview: OverviewReport, region: str, installed: bool) -> Iterator[
     for exposure in overview.get("readable_secrets", ()):
         yield ""
         yield exposure
-    for alert in (one for one in health.alerts if one is not zone):
+    for alert in (
+        one for one in health.alerts if one is not zone and one["alert"] != WORKLOAD_DOWN
+    ):
         yield ""
         yield Text(f"Alert: {alert['subject']}", style="bold")
         yield indented(alert["text"])

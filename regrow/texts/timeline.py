@@ -7,10 +7,11 @@ from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 from datetime import datetime
 
-from functions.admin.incidents import Incident, incidents, step_names, time_of
+from functions.domain.incidents.incidents import COMMANDS, Incident, incidents, step_names, time_of
 from functions.domain.objects.durations import duration_text
 from functions.domain.objects.history import Entry
 from regrow.texts.words import STEP_WORDS
+from regrow.texts.workloads_text import impact_lines, with_harm
 
 _REPORTS = frozenset(
     {
@@ -59,7 +60,7 @@ class Line:
 def timeline(history: Sequence[Entry]) -> Iterator[Line]:
     """Yield each new state, each change, each new wait, and the result of each incident."""
     closed = {one.entries[-1]["at"]: one for one in incidents(history) if one.is_closed}
-    state = wait = None
+    state = wait = cordoned_at = None
     for entry in history:
         at = time_of(entry)
         steps = entry.get("steps", ())
@@ -68,10 +69,18 @@ def timeline(history: Sequence[Entry]) -> Iterator[Line]:
             state = verdict
             seen_at = min(map(time_of, (entry, *steps)))
             yield Line(at, seen_at, f"{verdict}: {entry.get('reason', '')}")
+        if cordoned_at and entry.get("is_drained"):
+            seen_at = min(map(time_of, (entry, *steps)))
+            took = duration_text(seen_at - cordoned_at)
+            yield Line(at, seen_at, f"drained within {took}: all pods that had to leave are gone")
+            cordoned_at = None
+        cordons = (time_of(step) for step in steps if step["step"] == "Cordon")
+        cordoned_at = next(cordons, cordoned_at)
         yield from _changes(entry)
         if incident := closed.get(entry["at"]):
+            yield from workload_lines(incident)
             yield Line(at, at, outcome(incident))
-            wait = None
+            wait = cordoned_at = None
             if incident.is_observation or state == "joining":
                 state = None
         elif entry.get("then") not in (None, "", wait) and _END_A_WAIT.isdisjoint(
@@ -81,8 +90,17 @@ def timeline(history: Sequence[Entry]) -> Iterator[Line]:
             yield Line(at, at, f"waits: {wait}")
 
 
+def workload_lines(incident: Incident) -> Iterator[Line]:
+    if impact := incident.entries[-1].get("impact"):
+        yield from (Line(incident.last_at, incident.last_at, one) for one in impact_lines(impact))
+
+
 def outcome(incident: Incident) -> str:
-    """Return the result and how long it took, or what Regrow last waited for."""
+    """Return the result and how long it took, or what Regrow last waited for, and any harm."""
+    return with_harm(_outcome(incident), incident.entries[-1].get("impact"))
+
+
+def _outcome(incident: Incident) -> str:
     if incident.is_observation:
         return str(incident.result)
     if incident.result:
@@ -110,6 +128,8 @@ def _changes(entry: Entry) -> Iterator[Line]:
             yield Line(at, time_of(step), f"{words}: {why}")
         elif words:
             yield Line(at, time_of(step), words, "" if why == entry.get("reason") else why)
+    if command := COMMANDS.get(entry.get("asked_by", "")):
+        yield Line(at, at, f"`{command}` asks for its termination")
     if "gave_up" in entry:
         log = _LINE_BREAK.split(entry.get("boot_log", ""))
         end = tuple(line for line in log if line.strip())[-_BOOT_LOG_LINES:]

@@ -13,6 +13,16 @@ ONLY_REBALANCING = ["AZRebalance"]
 """Regrow always suspends this process for control planes, so `status` does not show it."""
 _JOINING = frozenset({"IssueJoinToken", "RevokeJoinToken", "ApproveCertificates"})
 """Steps for machines that join with a token of Regrow."""
+_CAUSES = {
+    "drill": "regrow drill",
+    "replace-command": "regrow replace",
+    "spot-interruption": "Spot interruption",
+    "node-condition": "Node condition",
+    "scale-in": "scale-in",
+    "terminated": "terminated without a notice",
+    "stopped": "stopped without a notice",
+    "unknown": "not recorded",
+}
 REPORTS: Mapping[str, str] = {
     "AlertUnrepairable": "Regrow does not repair it",
     "AlertLaunchFailed": "Its launch has failed",
@@ -61,6 +71,14 @@ def plan_text(steps: Iterable[str], *, installed: bool = True) -> str:
 
 def time_text(iso: str) -> str:
     return f"{datetime.fromisoformat(iso).astimezone(UTC):%F %T} UTC"
+
+
+def minute_text(iso: str) -> str:
+    return f"{datetime.fromisoformat(iso).astimezone(UTC):%F %H:%M}"
+
+
+def cause_text(code: str) -> str:
+    return _CAUSES.get(code, code.replace("-", " "))
 
 
 def counted(number: int, noun: str) -> str:

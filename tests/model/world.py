@@ -26,6 +26,7 @@ from functions.domain.etcd.members import (
     StoredSnapshot,
 )
 from functions.domain.etcd.restore import Restore, RestoreRequest
+from functions.domain.incidents.records import IncidentRecord, News
 from functions.domain.machine.confirmed_conditions import ConditionRecord
 from functions.domain.machine.facts import Absent, Case, FailedLaunch, InstanceRecord, Pause
 from functions.domain.machine.health import problem_conditions
@@ -278,6 +279,11 @@ class World:
     repair_records: dict[InstanceId, RepairRecord] = field(default_factory=dict)
     breakers: dict[str, CircuitBreaker] = field(default_factory=dict)
     observations: dict[tuple[InstanceId, datetime], Observation] = field(default_factory=dict)
+    # The records of incidents by their keys, and since when the sweep keeps them.
+    open_records: dict[str, IncidentRecord] = field(default_factory=dict)
+    finished_records: dict[str, IncidentRecord] = field(default_factory=dict)
+    incident_news: dict[InstanceId, News] = field(default_factory=dict)
+    records_since: datetime | None = None
     # Groups with an instance refresh.
     refreshing: set[str] = field(default_factory=set)
     refreshing_since: datetime | None = None

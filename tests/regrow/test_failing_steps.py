@@ -11,7 +11,7 @@ from functions.admin.cluster_health import health_of
 from functions.admin.commands import handle
 from functions.admin.explain import explain_cluster
 from functions.admin.failing_steps import MAX_MACHINES_READ, failing_steps
-from functions.admin.incidents import incidents, step_names
+from functions.domain.incidents.incidents import incidents, step_names
 from functions.domain.machine.facts import FailedLaunch
 from functions.domain.objects.resources import CLUSTER_TAG, ROLE_TAG, InstanceState, Pod
 from functions.domain.policy.drain_policy import OnDeadline

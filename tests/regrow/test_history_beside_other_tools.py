@@ -8,7 +8,7 @@ from datetime import timedelta
 import pytest
 
 from functions.admin.commands import handle
-from functions.admin.incidents import DRAINED_BY_OTHERS
+from functions.domain.incidents.incidents import DRAINED_BY_OTHERS
 from functions.domain.policy.policy import Mode
 from regrow.texts.history_text import observed
 from tests.faults.helpers.driving import run_for

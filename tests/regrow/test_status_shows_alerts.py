@@ -24,6 +24,7 @@ from functions.renewal.requests import request_renewal
 from regrow.texts import machine_text, status_text
 from regrow.texts.output import show
 from tests.faults.helpers.driving import Drive
+from tests.faults.helpers.services import replica
 from tests.faults.helpers.unhealthy_workers import flap, not_ready
 from tests.model.builders import (
     NOW,
@@ -270,6 +271,21 @@ def no_capacity(world):
     return mend
 
 
+def only_replica_finds_no_room(world):
+    world.pods[replace(replica("billing", 0, world), ready=True)] = ONE
+    dies(world)
+    run(world, 0.1)
+    world.pods = {pod: on for pod, on in world.pods.items() if pod.namespace != "shop"}
+    successor = replica("billing", 1, world)
+    world.pods[successor] = "a Node that starts no pod"
+
+    def starts():
+        del world.pods[successor]
+        world.pods[replace(successor, ready=True, ready_since=world.now)] = TWO
+
+    return starts
+
+
 def without_repair(world):
     world.groups[WORKERS] = replace(world.groups[WORKERS], tags={REPAIR_SILENT_TAG: "none"})
 
@@ -378,6 +394,7 @@ SCENARIOS = {
     "volume-stranded": Scenario(volume_of_a_lost_node, ONE),
     "volume-unreachable": Scenario(entry("without_volumes", ONE, lambda _: NOW), ONE),
     "volumes-attached": Scenario(volume_stays, ONE),
+    "workload-down": Scenario(only_replica_finds_no_room, ONE),
 }
 
 

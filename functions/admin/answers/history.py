@@ -3,7 +3,8 @@
 from typing import NotRequired, TypedDict
 
 from functions.admin.answers.renewals import RenewalReport
-from functions.domain.objects.history import Entry
+from functions.admin.answers.totals import Totals
+from functions.domain.objects.history import Entry, ImpactReport
 
 
 class CaseReport(TypedDict):
@@ -41,9 +42,13 @@ class IncidentReport(TypedDict):
     group: str
     verdict: str
     cause: str
+    # The cause as the totals count it, such as `spot-interruption`.
+    cause_code: str
     began_at: str
     ended_at: str | None
     result: str | None
+    # Its five worst workloads. None if they are not recorded.
+    impact: ImpactReport | None
 
 
 class SavedEvidence(TypedDict):
@@ -59,8 +64,11 @@ class SavedEvidence(TypedDict):
 
 
 class RecentIncidents(TypedDict, total=False):
+    # At most the newest 1,000.
     incidents: list[IncidentReport]
     histories_not_read: int
+    # Only a request with `since` gets these. They also count the incidents of observed groups.
+    totals: Totals
 
 
 class Report(RecentIncidents):

@@ -57,6 +57,29 @@ class PlannedStep(TypedDict):
     pods: NotRequired[list[dict[str, Any]]]
 
 
+class ShortWorkload(TypedDict):
+    # NAMESPACE/NAME
+    workload: str
+    kind: str
+    ready: int
+    # Its Ready pods before it lost one.
+    ready_before: int
+    since: str
+    # Since when it has no Ready pod. None if it has one.
+    down_since: str | None
+    # Why a pod is missing, such as the scheduler's message.
+    reason: str
+    # The machines that have lost its pods.
+    machines: list[str]
+
+
+class WorkloadFields(TypedDict):
+    # What drains and lost machines have left short of Ready pods. None without Regrow's table.
+    short_workloads: list[ShortWorkload] | None
+    # Why that list may be incomplete or outdated.
+    workloads_unread: str | None
+
+
 class MachineFields(OutdatedFields):
     machine: str
     verdict: str
@@ -87,7 +110,7 @@ class MachineSummary(MachineFields):
     steps: list[PlannedStep] | None
 
 
-class ExplainedMachine(MachineFields):
+class ExplainedMachine(MachineFields, WorkloadFields):
     plan: list[PlannedStep]
     # What would end the refusal.
     lifted_by: str | None

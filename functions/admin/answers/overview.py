@@ -4,7 +4,7 @@ from typing import Any, Literal, TypedDict
 
 from functions.admin.answers.etcd import ControlPlaneReport, ReadinessReport, RestoreReport
 from functions.admin.answers.history import CaseReport, JoinReport
-from functions.admin.answers.machine import AlertReport, FailingStep, MachineSummary
+from functions.admin.answers.machine import AlertReport, FailingStep, MachineSummary, WorkloadFields
 from functions.admin.answers.renewals import RenewalReport
 
 PodState = Literal["ready", "not-ready", "missing", "unknown"]
@@ -130,7 +130,7 @@ class OfInstallation(TypedDict, total=False):
     readable_secrets: list[str]
 
 
-class OverviewReport(OfInstallation):
+class OverviewReport(OfInstallation, WorkloadFields):
     cluster: str
     at: str
     last_sweep: str | None

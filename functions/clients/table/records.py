@@ -7,16 +7,15 @@ version adds needs a default, and no field may change its name.
 from __future__ import annotations
 
 import json
-from collections.abc import Mapping
+from collections.abc import Callable, Hashable, Mapping
 from dataclasses import asdict, is_dataclass
 from datetime import datetime
 from enum import Enum
 from functools import cache
 from types import UnionType
-from typing import Any, TypeVar, Union, get_args, get_origin, get_type_hints
+from typing import Any, TypeVar, Union, cast, get_args, get_origin, get_type_hints
 
 _Record = TypeVar("_Record")
-_field_types = cache(get_type_hints)
 
 
 def to_json(record: Any) -> str:
@@ -27,23 +26,36 @@ def to_json(record: Any) -> str:
 
 
 def from_json(kind: type[_Record], text: str) -> _Record:
-    record: _Record = _read(kind, json.loads(text))
+    record: _Record = _reader(cast(Hashable, kind))(json.loads(text))
     return record
 
 
-def _read(kind: Any, value: Any) -> Any:
+@cache
+def _reader(kind: Any) -> Callable[[Any], Any]:
+    """Return what turns JSON data into this type. Each type is inspected only once."""
+    read = _converter(kind)
+    return (lambda value: None if value is None else read(value)) if read else _same
+
+
+def _same(value: Any) -> Any:
+    return value
+
+
+def _converter(kind: Any) -> Callable[[Any], Any] | None:
     origin, arguments = get_origin(kind), get_args(kind)
-    if value is None:
-        return None
     if origin in (Union, UnionType):
-        return _read(arguments[0], value)
+        return _reader(arguments[0])
     if origin is tuple:
-        return tuple(_read(arguments[0], one) for one in value)
+        read = _reader(arguments[0])
+        return lambda value: tuple(map(read, value))
     if origin is Mapping:
-        return {key: _read(arguments[1], one) for key, one in value.items()}
+        read = _reader(arguments[1])
+        return lambda value: {key: read(one) for key, one in value.items()}
     if kind is datetime:
-        return datetime.fromisoformat(value)
+        return datetime.fromisoformat
     if isinstance(kind, type) and is_dataclass(kind):
-        types = _field_types(kind)
-        return kind(**{name: _read(types[name], value[name]) for name in types if name in value})
-    return kind(value) if isinstance(kind, type) and issubclass(kind, Enum) else value
+        readers = {name: _reader(one) for name, one in get_type_hints(kind).items()}
+        return lambda value: kind(
+            **{name: read(value[name]) for name, read in readers.items() if name in value}
+        )
+    return kind if isinstance(kind, type) and issubclass(kind, Enum) else None

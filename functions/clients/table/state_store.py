@@ -31,8 +31,8 @@ Its key is (`pk`, `sk`). These are the items:
 restore_store.py has the items of a restore, rehearsal_store.py those of rehearsals,
 renewal_store.py those of renewals, snapshot_store.py those of snapshots, host_store.py those of
 silent hosts, evidence_store.py those of failed machines, zone_store.py that of the zones,
-volume_store.py those of saved disks, drain_store.py those of drains, and condition_store.py that of
-the confirmed conditions.
+volume_store.py those of saved disks, drain_store.py those of drains, incident_store.py those of
+incidents, and condition_store.py that of the confirmed conditions.
 
 Only the function `mint` writes `join`. Only `approve` writes `approval` and `key`. Only the
 remediator writes both kinds of admission.
@@ -55,6 +55,7 @@ from functions.clients.table.drain_store import DrainStore
 from functions.clients.table.dynamodb import Item, Table, to_item
 from functions.clients.table.evidence_store import EvidenceStore
 from functions.clients.table.host_store import HostStore
+from functions.clients.table.incident_store import IncidentStore
 from functions.clients.table.items import (
     active_alert_of,
     admission_attributes,
@@ -134,6 +135,7 @@ class StateStore(
     ConditionStore,
     EvidenceStore,
     HostStore,
+    IncidentStore,
     RestoreStore,
     RehearsalStore,
     RenewalStore,

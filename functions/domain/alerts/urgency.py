@@ -62,6 +62,9 @@ INCIDENTS = (
         "no-ready-worker", ("no-ready-worker",), follows=("cluster-unreadable", "repair-paused")
     ),
     Incident("no-successor", ("no-successor",), follows=("cluster-unreadable",)),
+    Incident(
+        "workload-down", ("workload-down",), follows=("cluster-unreadable", "no-ready-worker")
+    ),
     Incident("joins-fail", ("approve-failed", "launches-suspended"), timedelta(minutes=15)),
     Incident("zone-impaired", ("zone-impaired",), timedelta(minutes=10)),
     Incident("repair-paused", ("repair-paused",), follows=("cluster-unreadable", "etcd-at-risk")),

@@ -17,6 +17,49 @@ class FailedCall(TypedDict):
     kind: str
 
 
+class LostPod(TypedDict):
+    """A pod that was Ready until `lost_at`. Its times are seconds since the epoch."""
+
+    namespace: str
+    workload: str
+    kind: str
+    # A controller keeps such a pod running.
+    is_kept: bool
+    uid: str
+    # The uid of its controller, and a label selector that finds the workload's pods.
+    owner: str
+    selector: str
+    ready_at: int
+    lost_at: int
+
+
+class WorkloadImpact(TypedDict):
+    # NAMESPACE/NAME
+    workload: str
+    kind: str
+    # Its Ready pods before the loss, and the fewest since. None for Jobs, and if not measured.
+    ready_before: int | None
+    fewest_ready: int | None
+    # Seconds without a Ready pod.
+    down_s: int
+    # It had no Ready pod when it was last measured.
+    is_down: bool
+    # Seconds from its first lost pod until all were Ready again.
+    recovered_after_s: int | None
+    # Such as `recovered` or `job-failed`. None while Regrow measures it.
+    ending: str | None
+    # False if its times are estimates.
+    is_exact: bool
+
+
+class ImpactReport(TypedDict):
+    # The workloads that have lost a pod, the worst first.
+    workloads: list[WorkloadImpact]
+    left_out: int
+    # False if the machine may have lost pods that Regrow has not seen.
+    knows_all_pods: bool
+
+
 class Entry(TypedDict, total=False):
     """An entry of a history. It has `at`, and the fields of one of these shapes."""
 
@@ -26,17 +69,26 @@ class Entry(TypedDict, total=False):
     verdict: str
     reason: str
     steps: list[DoneStep]
+    # The cause that the pass saw, such as `scale-in`, and the Ready pods that the machine lost.
+    cause_code: str
+    lost_pods: list[LostPod]
     # What the pass waited for at its end, in which step, and what ends its refusal.
     then: str
     waits_in: str
     found_drain: bool
     """Pods had been evicted from the Node before this pass, by Regrow or by another tool."""
+    # No pod that the drain waits for was left.
+    is_drained: bool
     lifted_by: str
     # The call that ended the pass, and those that failed without ending it.
     failure: FailedCall
     failed_steps: list[FailedCall]
     # An observation is like a pass without steps. `then` says what Regrow would have done.
     only_observed: bool
+    # A command has terminated the machine. This is the `cause_code` of the incident that follows.
+    asked_by: str
+    # A report adds this to the last entry of an incident. It is not stored there.
+    impact: ImpactReport
     # A failed launch.
     gave_up: str
     boot_log: str

@@ -817,6 +817,9 @@ class Pod:
     # Its condition PodScheduled, if the scheduler has found no Node for it.
     unschedulable: Condition | None = field(default=None, compare=False)
     unready_since: datetime | None = field(default=None, compare=False)
+    ready_since: datetime | None = field(default=None, compare=False, kw_only=True)
+    # When its deletion was requested.
+    deleted_at: datetime | None = field(default=None, compare=False, kw_only=True)
     # It was Ready until a moment ago, as after a reboot. Only a drain asks that.
     is_restarting: bool = field(default=False, compare=False)
     # It ends because somebody has called the eviction API.

@@ -8,7 +8,7 @@ from functools import cache, partial
 
 import pytest
 
-from functions.admin.incidents import incidents
+from functions.domain.incidents.incidents import incidents
 from functions.domain.objects.resources import MODE_TAG, InstanceId, InstanceState
 from functions.errors import RetryableError
 from tests.faults.helpers.driving import at

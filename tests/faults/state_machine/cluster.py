@@ -34,6 +34,7 @@ from tests.faults.state_machine.data_rules import DataRules
 from tests.faults.state_machine.disruption_rules import DisruptionRules
 from tests.faults.state_machine.expiry import Expiry
 from tests.faults.state_machine.hosts import Hosts
+from tests.faults.state_machine.impact_rules import ImpactRules
 from tests.faults.state_machine.measure_rules import API_LOAD_BALANCER, MeasureRules
 from tests.faults.state_machine.paging_rules import PagingRules
 from tests.faults.state_machine.pools import label_nodes
@@ -120,7 +121,7 @@ class Cluster:
         world.before, world.after = self._before, self._after
         self.rules, self.data_rules = Rules(self), DataRules(self)
         self.measure_rules, self.worker_rules = MeasureRules(self), WorkerRules(self)
-        self.paging_rules = PagingRules(self)
+        self.paging_rules, self.impact_rules = PagingRules(self), ImpactRules(self)
         self.disruption_rules = DisruptionRules(self)
         self.auto_scaling = AutoScaling(
             world,
@@ -387,6 +388,7 @@ class Cluster:
 
     def _before(self, call: Call) -> None:
         self.disruption_rules.before_call(call)
+        self.impact_rules.before_call(call)
         self.data_rules.before_call()
         for fault in tuple(self.failing_calls):
             fault(call)

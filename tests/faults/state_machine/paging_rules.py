@@ -12,7 +12,7 @@ if TYPE_CHECKING:
     from tests.faults.state_machine.cluster import Cluster
 
 # These page only after their cause has lasted, or unless a graver incident explains them.
-_PAGE_LATER = {*PAGES_AFTER, "repair-paused", "no-ready-worker", "no-successor"}
+_PAGE_LATER = {*PAGES_AFTER, "repair-paused", "no-ready-worker", "no-successor", "workload-down"}
 # A gap in the sweeps restarts an incident's wait once, and the cause may be seen a little longer.
 _SLACK = 10 * MINUTE
 
@@ -40,7 +40,9 @@ class PagingRules:
         waits = {one.name: one.over_after for one in INCIDENTS if one.over_after}
 
         def still_open() -> list[str]:
-            return sorted(world.open_incidents & waits.keys())
+            # A stranded volume keeps a database down until a person acts.
+            lasting = {"workload-down"} if self.cluster.impact_rules.down() else set()
+            return sorted(world.open_incidents & waits.keys() - lasting)
 
         if opened := still_open():
             longest = max(waits[name] for name in opened)

@@ -54,6 +54,7 @@ class Rules:
         self.cluster.data_rules.check()
         self.cluster.measure_rules.check()
         self.cluster.paging_rules.check()
+        self.cluster.impact_rules.check()
 
     def excuse(self, beginning: str) -> None:
         violations = self.world.violations

@@ -179,7 +179,9 @@ class Workloads:
     def _pod(self, workload: str) -> Pod:
         name, now = f"pod-{next(self._numbers)}", self.world.now
         uid = f"uid-of-{name}"
-        return Pod("default", name, uid, False, owner=workload, created_at=now, workload=workload)
+        pod = Pod("default", name, uid, False, owner=workload, created_at=now, workload=workload)
+        kind = "ReplicaSet" if workload == _WEB else "StatefulSet"
+        return replace(pod, controller_kind=kind, controller_name=workload.partition("/")[2])
 
     def _schedule(self) -> None:
         """Pods with a volume have the higher priority, so they preempt replicas."""
@@ -238,4 +240,5 @@ class Workloads:
                 and (pod.ready or is_alive(world, world.kubelet_of(where)))
             )
             if pod.ready != is_ready:
-                world.pods[replace(pod, ready=is_ready)] = world.pods.pop(pod)
+                since = world.now if is_ready else None
+                world.pods[replace(pod, ready=is_ready, ready_since=since)] = world.pods.pop(pod)

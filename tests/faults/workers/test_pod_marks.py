@@ -6,7 +6,7 @@ from datetime import datetime
 import pytest
 
 from functions.admin.commands import handle
-from functions.admin.incidents import incidents
+from functions.domain.incidents.incidents import incidents
 from functions.domain.machine.pod_marks import MARKS_ANNOTATION, PodMarks
 from functions.domain.machine.silent_hosts import MOVE_PODS_TAG
 from functions.domain.objects.requests import ReconcileRequest

@@ -41,6 +41,7 @@ def outside_of(world: World) -> Ports:
         FakeAlerts(world, "alerts"),
         FakeJournal(world),
         thread_pool=InTurn,
+        timer=lambda: world.now.timestamp(),
         sleep=sleep,
         backups=FakeBackups(world, "backups"),
         launch_templates=FakeLaunchTemplates(world, "ec2"),

@@ -48,6 +48,7 @@ from functions.errors import (
     ConfigurationError,
     ConflictError,
     FailureKind,
+    RetryableError,
 )
 from functions.reconcile.ports import BlockedPod
 from tests.model.builders import NOW, OUT_OF_SERVICE
@@ -80,6 +81,22 @@ class FakeKubernetes(FakeService):
         with self.call("pods_in") as world:
             placed = (replace(pod, node_name=where) for pod, where in world.pods.items())
             return tuple(pod for pod in placed if pod.namespace == namespace)
+
+    def pods_with(self, namespace, selector, *, most):
+        labels = dict(one.split("=", 1) for one in selector.split(",") if one)
+        with self.call("pods_with") as world:
+            return tuple(
+                _with_mark(replace(pod, node_name=where), world)
+                for pod, where in world.pods.items()
+                if pod.namespace == namespace and labels.items() <= pod.labels.items()
+            )[:most]
+
+    def events_about(self, namespace, uid):
+        with self.call("events_about") as world:
+            if not world.may_read_events:
+                denial = "Kubernetes refuses to list Events: 403"
+                raise RetryableError(denial, kind=FailureKind.KUBERNETES_DENIES)
+            return world.warnings.get(uid, ())
 
     def exhausted_budgets(self) -> dict[str, frozenset[str]]:
         with self.call("exhausted_budgets") as world:
@@ -459,6 +476,13 @@ class FakeKubernetes(FakeService):
         if there.deleted_at:
             self.world.delete_node(seen.name)
         return True
+
+
+def _with_mark(pod: Pod, world: World) -> Pod:
+    if pod.uid not in world.marked:
+        return pod
+    at = world.marked[pod.uid]
+    return replace(pod, ready=False, is_marked=True, ready_since=None, unready_since=at)
 
 
 def _as_seen(node: Node, world: World) -> Node:

@@ -22,6 +22,7 @@ from functions.domain.etcd.members import (
 )
 from functions.domain.etcd.membership import Membership
 from functions.domain.etcd.restore import Restore, RestoreRequest
+from functions.domain.incidents.records import OpenRecords
 from functions.domain.machine.confirmed_conditions import ConditionRecord
 from functions.domain.machine.facts import (
     Absent,
@@ -543,6 +544,44 @@ class FakeTable(FakeService):
     def save_drain(self, record, *, now):
         with self.call("save_drain") as world:
             world.drains[record.instance] = record, now
+
+    def open_incidents(self):
+        with self.call("open_incidents") as world:
+            records = tuple(one for _, one in sorted(world.open_records.items()))
+            return OpenRecords(world.records_since, records, dict(world.incident_news))
+
+    def begin_incident_records(self, at):
+        with self.call("begin_incident_records") as world:
+            world.records_since = world.records_since or at
+
+    def save_incident_news(self, news):
+        with self.call("save_incident_news") as world:
+            world.incident_news[news.instance] = news
+
+    def delete_incident_news(self, news):
+        with self.call("delete_incident_news") as world:
+            if world.incident_news.get(news.instance) == news:
+                del world.incident_news[news.instance]
+
+    def save_open_incident(self, record):
+        with self.call("save_open_incident") as world:
+            world.open_records[record.key] = record
+
+    def save_finished_incident(self, record):
+        with self.call("save_finished_incident") as world:
+            world.finished_records[record.key] = record
+
+    def delete_open_incident(self, record):
+        with self.call("delete_open_incident") as world:
+            world.open_records.pop(record.key, None)
+
+    def finished_incident(self, key):
+        with self.call("finished_incident") as world:
+            return world.finished_records.get(key)
+
+    def finished_incidents(self):
+        with self.call("finished_incidents") as world:
+            return iter([one for _, one in sorted(world.finished_records.items(), reverse=True)])
 
     def rehearsals(self):
         with self.call("rehearsals") as world:

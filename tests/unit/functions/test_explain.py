@@ -86,6 +86,7 @@ READS = {
     *("rehearsals", "regular_snapshots", "has_snapshot", "first_control_plane"),
     *("image_dates", "version", "drain", "volumes", "pods_selected_by"),
     *("condition_record", "silent_hosts"),
+    *("open_incidents", "finished_incident", "pods_with", "events_about"),
 }
 
 
@@ -271,7 +272,7 @@ def test_a_drain_that_makes_no_progress_names_the_disruption_budget() -> None:
 
 def test_a_wait_that_is_over_is_not_shown() -> None:
     world = a_cluster(3, volumes=False)
-    world.history = [(ONE, {"verdict": "leaving", "then": "its pods to leave"})]
+    world.history = [(ONE, {"at": NOW.isoformat(), "verdict": "leaving", "then": "its pods"})]
     assert explain(world, ONE)["waits_for"] is None
     kill(world, ONE)
     assert explain(world, ONE)["waits_for"] is None

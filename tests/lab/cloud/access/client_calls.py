@@ -28,6 +28,7 @@ from functions.domain.alerts.messages import AlertAttributes, PendingAlert
 from functions.domain.disruption.saved_volumes import CLAIMS_TAG, SavedVolumes
 from functions.domain.etcd.members import StoredSnapshot
 from functions.domain.etcd.membership import NEVER, Membership
+from functions.domain.incidents.records import IncidentRecord, News
 from functions.domain.machine.facts import Case, FailedLaunch, InstanceRecord, Pause, Phase
 from functions.domain.objects.join_records import Admission, Approval, Invitation, JoinState
 from functions.domain.objects.requests import QueuedRequest, ReconcileRequest
@@ -424,8 +425,16 @@ CALLS: dict[str, tuple[set[str], Call]] = {
         lambda edges: edges.table.archive_instance(edges.machine, at=NOW),
     ),
     "write history": (
-        {"remediate"},
+        {"remediate", "drill"},
         lambda edges: edges.table.write_history(edges.machine, NOW, {}),
+    ),
+    "tell the sweep of an incident": (
+        {"remediate", "sweep"},
+        lambda edges: edges.table.save_incident_news(News(edges.machine, WORKERS, NOW)),
+    ),
+    "finish the record of an incident": (
+        {"sweep"},
+        lambda edges: edges.table.save_finished_incident(IncidentRecord(edges.machine, NOW)),
     ),
     "count a launch that was given up": (
         {"remediate"},
