@@ -11,6 +11,7 @@ from collections import defaultdict
 from collections.abc import Mapping, Sequence
 from dataclasses import replace
 from datetime import timedelta
+from itertools import accumulate
 from typing import Any
 
 from functions.clients.table.dynamodb import to_item
@@ -28,6 +29,7 @@ from functions.domain.policy.renewal import Attempt, Renewal, RenewalRequest, St
 from functions.domain.policy.repair_policy import RepairAction, RepairAttempt, RepairRecord
 from functions.reconcile.plan import LeaveLoadBalancers
 from lab.drills.helpers.csrs import fingerprint
+from tools.bench.scale.incidents import add_month, add_storm
 from tools.bench.scale.kubernetes import client_certificate, filled, stamp, version_at
 from tools.bench.scale.scenes import (
     BORN,
@@ -181,11 +183,15 @@ def _group(scene: str, numbers: Sequence[int]) -> dict[str, object]:
     }
 
 
+# DynamoDB returns at most this much in one page.
+_PAGE_BYTES = 2**20
+
+
 class Table:
     def __init__(self, scene: str, size: int) -> None:
         self._items: defaultdict[str, dict[str, _Item]] = defaultdict(dict)
         self._sorted: dict[str, list[str]] = {}
-        days = 0 if not SCENES[scene].has_churn else 30 if scene == "history" else _JOINS_KEPT_DAYS
+        days = 0 if not SCENES[scene].has_churn else 30 if "history" in scene else _JOINS_KEPT_DAYS
         for number in range(size * (1 + days)):
             self._add_machine(number, size, has_approval=scene == "approve")
         for number in SCENES[scene].control_planes:
@@ -262,12 +268,16 @@ class Table:
             tried = (RepairAttempt(_TRIED[scene], NOW - 10 * _MINUTE),)
             record = RepairRecord(machine(number), group_of(number), renewed_at, tried)
             store.save_repair_record(record, at=NOW)
+        if scene.endswith("-storm"):
+            add_storm(store, SCENES[scene].silent(size))
         if scene == "zone":
             impairment = Impairment(ZONES[0], NOW - timedelta(seconds=11), "")
             store.save_zone_record(ZoneRecord(impairment, version=1))
 
     def _add_work(self, scene: str) -> None:
         store, began = StateStore(self, table="big"), NOW - _MINUTE
+        if scene == "history-month":
+            add_month(store)
         if scene == "renewal":
             store.save_renewal_request(RenewalRequest(group_of(0), NOW, False))
         if scene.startswith("renewal-gate"):
@@ -322,6 +332,9 @@ class Table:
         else:
             keys = keys[: bisect_left(keys, last) if last else None][::-1][:limit]
         page = [self._items[pk][key] for key in keys if key.startswith(prefix)]
-        if len(page) < limit:
+        sizes = accumulate(len(str(item)) for item in page)
+        fitting = sum(size <= _PAGE_BYTES for size in sizes)
+        if fitting == len(page) < limit:
             return {"Items": page}
+        page = page[:fitting]
         return {"Items": page, "LastEvaluatedKey": {key: page[-1][key] for key in ("pk", "sk")}}

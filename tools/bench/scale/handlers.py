@@ -17,6 +17,7 @@ import threading
 import time
 import traceback
 from collections.abc import Collection
+from dataclasses import replace
 from typing import Any
 from urllib.parse import urlsplit
 
@@ -29,6 +30,7 @@ RESULT = "RESULT "
 # An assumption: a full processor of Lambda needs this long for a million squares.
 _SQUARES_IN_LAMBDA_S = 0.10
 _PATIENT_S = 200
+_LONGEST_ANSWER = 6 * 2**20
 
 
 def main() -> None:
@@ -41,6 +43,9 @@ def main() -> None:
     defaults |= {"clock": waiting.waited_s, "sleep": waiting.sleep}
     app: Any = importlib.import_module("app")
     app._now = lambda: NOW
+    ports_of = app._ports
+    # No budget of time ends any work early, so the counts limit it.
+    app._ports = lambda *arguments: replace(ports_of(*arguments), timer=lambda: 0.0)
     for module in pkgutil.walk_packages(sys.modules["functions"].__path__, "functions."):
         importlib.import_module(module.name)
     waiting.install(vars(one) for name, one in sys.modules.items() if name.startswith("functions."))
@@ -79,14 +84,17 @@ def _call(app: Any, name: str, size: int) -> dict[str, float]:
     began_s = time.process_time()
     beside.start()
     try:
-        json.dumps(getattr(app, scene.function)(scene.event, None))
+        answer = json.dumps(getattr(app, scene.function)(scene.event, None))
     finally:
         done.set()
         beside.join()
     cpu_s = time.process_time() - began_s - sum(squares_s)
+    if len(answer) > _LONGEST_ANSWER:
+        raise ValueError(f"Lambda does not return an answer of {len(answer)} bytes")
     million_s = 50 * sum(squares_s) / len(squares_s)
     return {
         "cpu_s": cpu_s * _SQUARES_IN_LAMBDA_S / million_s,
+        "answer_mb": len(answer) / 1e6,
         "waited_s": waiting.waited_s(),
         "memory_mib": resource.getrusage(resource.RUSAGE_SELF).ru_maxrss / 1024,
     }

@@ -21,6 +21,7 @@ from functions.domain.objects.resources import (
     NOTICE_ANNOTATION,
 )
 from lab.drills.helpers.csrs import certificate, client_csr
+from tools.bench.scale.incidents import REPLICAS, STORM_NAMESPACE
 from tools.bench.scale.scenes import (
     BORN,
     CONTROL_PLANES,
@@ -135,6 +136,9 @@ class ApiServer:
             numbers, make = range(2 * min(250, self._size)), _pod_without_sandbox
         elif self._scene == "sweep-conditions" and selector.startswith("regarding.uid="):
             numbers, make = range(10), _sandbox_warning
+        elif name == "pods" and kind == STORM_NAMESPACE:
+            workload = int(query["labelSelector"].rpartition("=")[2])
+            numbers, make = range(REPLICAS), partial(_pod_in_storm, workload)
         elif name == "pods" and kind == "shop":
             owner = int(query["labelSelector"].rpartition("=")[2])
             numbers, make = workers, lambda host: _pod(host, owner)
@@ -262,6 +266,16 @@ def _pod_without_sandbox(number: int) -> str:
     pod = json.loads(_pod(*divmod(number, 2)))
     pod["metadata"]["creationTimestamp"] = stamp(NOW - timedelta(hours=1))
     pod["status"] = {"phase": "Pending"}
+    return json.dumps(pod)
+
+
+def _pod_in_storm(workload: int, number: int) -> str:
+    """The first pod of each workload is Pending."""
+    pod = json.loads(_pod(number, workload))
+    pod["metadata"]["namespace"] = STORM_NAMESPACE
+    pod["metadata"]["ownerReferences"][0]["name"] = f"service-{workload}-{workload}"
+    if not number:
+        pod["status"] = {"phase": "Pending"}
     return json.dumps(pod)
 
 

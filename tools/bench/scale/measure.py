@@ -190,6 +190,7 @@ def _one(name: str, size: int, server: _StandIn, process: subprocess.Popen[str])
         "seconds": round(seconds, 1),
         "of_timeout": round(seconds / function.timeout_s, 2),
         "memory_mib": round(float(result["memory_mib"])),
+        "answer_mb": round(float(result["answer_mb"]), 1),
         "read_mb": round(server.received.total() / 1e6, 1),
     }
 

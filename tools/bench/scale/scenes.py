@@ -17,6 +17,7 @@ NOW = datetime(2026, 12, 30, 12, 7, 20, tzinfo=UTC)
 BORN = NOW - timedelta(days=3)
 SIZES = (100, 1000, MOST_MACHINES)
 GROUP_SIZE = 500
+INCIDENTS_A_MONTH = 10_000
 ZONES = ("us-east-1a", "us-east-1b", "us-east-1c")
 SUBJECT = 3
 """The number of the machine that a scene is about."""
@@ -142,6 +143,15 @@ SCENES = {
         _SCHEDULE,
         [*_SWEPT, *8 * ["list events"], "put brake conditions"],
     ),
+    "sweep-storm": Scene(
+        "the same, if each machine of a zone has lost pods of 30 workloads",
+        "sweep",
+        _SCHEDULE,
+        [*_SWEPT, *300 * ["list pods"], *30 * ["query history"]],
+        60,
+        True,
+        has_churn=True,
+    ),
     "check": Scene("a quiet check of Leases and hosts", "remediate", _CHECK, ["list leases"]),
     "check-crash": Scene("a check finds a crashed host", "remediate", _CHECK, _SENT, 5),
     "mark": Scene("a pass marks its pods", "remediate", _PASS, _MARKED, 5),
@@ -226,5 +236,15 @@ SCENES = {
     ),
     "approve": Scene("`approve`, if a tenth is new", "approve", {}, _RECORDED),
     "status": Scene("`regrow status`", "read", {"do": "explain"}, _NODES, has_churn=True),
+    "status-storm": Scene(
+        "the same, in the storm above", "read", {"do": "explain"}, _NODES, 60, True, has_churn=True
+    ),
     "history": Scene("`regrow history`", "read", _HISTORY, ["query history"], has_churn=True),
+    "history-month": Scene(
+        f"`regrow history --since 30d`, with {INCIDENTS_A_MONTH:,} incidents",
+        "read",
+        _HISTORY | {"since": (NOW - timedelta(days=30)).isoformat()},
+        30 * ["query incident"],
+        has_churn=True,
+    ),
 }
