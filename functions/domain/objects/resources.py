@@ -763,6 +763,9 @@ class Pod:
     is_daemonset: bool = False
     # The uid of the pod's controller.
     owner: str | None = None
+    # Its kind and name, such as ReplicaSet and web-5d9c7b; see workload.py.
+    controller_kind: str = field(default="", compare=False, kw_only=True)
+    controller_name: str = field(default="", compare=False, kw_only=True)
     labels: Mapping[str, str] = field(default_factory=dict, hash=False)
     priority: int = 0
     # The pod has an emptyDir volume, whose data is lost with the machine.
@@ -814,6 +817,9 @@ class Pod:
     # Its condition PodScheduled, if the scheduler has found no Node for it.
     unschedulable: Condition | None = field(default=None, compare=False)
     unready_since: datetime | None = field(default=None, compare=False)
+    ready_since: datetime | None = field(default=None, compare=False, kw_only=True)
+    # When its deletion was requested.
+    deleted_at: datetime | None = field(default=None, compare=False, kw_only=True)
     # It was Ready until a moment ago, as after a reboot. Only a drain asks that.
     is_restarting: bool = field(default=False, compare=False)
     # It ends because somebody has called the eviction API.
