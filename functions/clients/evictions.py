@@ -164,12 +164,12 @@ def _with_budget_details(blocked: BlockedPod, budgets: _ReadBudgets) -> BlockedP
         return replace(blocked, reason=f"{blocked.reason}: {names}") if names else blocked
     if blocked.reason.startswith(_BUDGET_IS_USED_UP):
         own = budgets_of(blocked.pod, budgets() or ())
-        if any(map(_needs_all_pods, own)):
+        if any(map(needs_all_pods, own)):
             return replace(blocked, obstacle=Obstacle.STRICT_BUDGET)
     return blocked
 
 
-def _needs_all_pods(budget: dict[str, Any]) -> bool:
+def needs_all_pods(budget: dict[str, Any]) -> bool:
     """Return whether the budget allows no disruption even if all its pods are healthy.
 
     Examples are `maxUnavailable: 0`, and a `minAvailable` as high as the number of replicas.

@@ -156,10 +156,10 @@ class KubernetesClient:
             "list_pod_for_all_namespaces",
             field_selector=f"spec.nodeName={node_name}",
         )
-        return tuple(map(_pod, pods))
+        return tuple(map(pod_of, pods))
 
     def pods_in(self, namespace: str) -> tuple[Pod, ...]:
-        return tuple(map(_pod, workloads.pods_in(self._api, namespace)))
+        return tuple(map(pod_of, workloads.pods_in(self._api, namespace)))
 
     def exhausted_budgets(self) -> Mapping[str, frozenset[str]]:
         return workloads.exhausted_budgets(self._api)
@@ -174,7 +174,7 @@ class KubernetesClient:
                 f"metadata.namespace={one}" for one in term.namespaces if len(term.namespaces) == 1
             ),
         )
-        return tuple(map(_pod, islice(pods, _MAX_PENDING)))
+        return tuple(map(pod_of, islice(pods, _MAX_PENDING)))
 
     def budget_obstacle(self, pods: Collection[Pod]) -> str | None:
         return workloads.budget_obstacle(self._api, pods)
@@ -205,7 +205,7 @@ class KubernetesClient:
             "list_pod_for_all_namespaces",
             field_selector="status.phase=Pending",
         )
-        return tuple(map(_pod, islice(pods, _MAX_PENDING)))
+        return tuple(map(pod_of, islice(pods, _MAX_PENDING)))
 
     def publish_metrics(self, figures: Mapping[str, float], *, at: datetime) -> None:
         """Write the figures of a sweep into a ConfigMap.
@@ -282,7 +282,7 @@ class KubernetesClient:
         self, siblings: Set[Sibling], node_name: str
     ) -> Mapping[str, tuple[Pod, ...]]:
         found = pod_readiness.siblings_elsewhere(self._api, siblings, {node_name})
-        return {one.owner: tuple(map(_pod, pods)) for one, pods in found.items() if one.owner}
+        return {one.owner: tuple(map(pod_of, pods)) for one, pods in found.items() if one.owner}
 
     def set_pods_ready(self, pods: Iterable[Pod], *, ready: bool, at: datetime) -> None:
         pod_readiness.set_ready(self._api, pods, ready=ready, at=at)
@@ -575,7 +575,7 @@ def _static_pod(raw: dict[str, Any]) -> StaticPod | None:
     )
 
 
-def _pod(raw: dict[str, Any]) -> Pod:
+def pod_of(raw: dict[str, Any]) -> Pod:
     """Convert a pod.
 
     Its deletionTimestamp is the time of the delete request plus the grace period

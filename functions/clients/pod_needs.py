@@ -62,7 +62,7 @@ def anti_affinity_of(spec: Raw, namespace: str) -> tuple[AntiAffinity, ...]:
     return tuple(
         AntiAffinity(
             term["topologyKey"],
-            tuple(_requirements(term["labelSelector"])),
+            tuple(requirements_of(term["labelSelector"])),
             frozenset(() if "namespaceSelector" in term else term.get("namespaces") or [namespace]),
         )
         for term in spec.get("affinity", {}).get("podAntiAffinity", {}).get(_REQUIRED, ())
@@ -70,7 +70,7 @@ def anti_affinity_of(spec: Raw, namespace: str) -> tuple[AntiAffinity, ...]:
     )
 
 
-def _requirements(selector: Raw) -> Iterator[Requirement]:
+def requirements_of(selector: Raw) -> Iterator[Requirement]:
     for key, value in selector.get("matchLabels", {}).items():
         yield Requirement(key, "In", (value,))
     for one in selector.get("matchExpressions", ()):

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections import Counter, defaultdict
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from typing import Any
 
 from functions.clients.evictions import budgets_of, list_budgets, selects
@@ -119,16 +119,21 @@ def exhausted_budgets(api: KubernetesApi) -> Mapping[str, frozenset[str]]:
     for namespace, budgets in by_namespace.items():
         if len(budgets) == 1 and _allowed(budgets[0]):
             continue
-        for pod in filter(_needs_budget, pods_in(api, namespace)):
+        for pod in pods_in(api, namespace):
             labels = pod["metadata"].get("labels", {})
             own = [one for one in budgets if selects(one["spec"].get("selector"), labels)]
-            is_ready = condition(pod, "Ready").get("status") == "True"
-            if len(own) > 1 or (
-                own and not _allowed(own[0]) and _counts(own[0], is_ready=is_ready)
-            ):
+            if keep(own, pod):
                 for budget in own:
                     found.setdefault(_name(budget), set()).add(pod["spec"]["nodeName"])
     return {name: frozenset(nodes) for name, nodes in found.items()}
+
+
+def keep(own: Sequence[dict[str, Any]], pod: dict[str, Any]) -> bool:
+    """Return whether the PDBs that select the pod keep a drain from evicting it now."""
+    if not own or not _needs_budget(pod):
+        return False
+    is_ready = condition(pod, "Ready").get("status") == "True"
+    return len(own) > 1 or (not _allowed(own[0]) and _counts(own[0], is_ready=is_ready))
 
 
 def budget_obstacle(api: KubernetesApi, pods: Iterable[Pod]) -> str | None:
