@@ -37,6 +37,7 @@ from regrow.commands.renew import renew
 from regrow.commands.replace import replace
 from regrow.commands.restore import restore
 from regrow.commands.resume import resume
+from regrow.commands.risks import risks
 from regrow.commands.runbook import runbook
 from regrow.commands.secure_joins import secure_joins
 from regrow.commands.settings import settings
@@ -55,6 +56,7 @@ SECTIONS = {
         machines,
         explain,
         history,
+        risks,
         etcd,
         snapshots,
         certificates,

@@ -18,7 +18,7 @@ from lab.drills.run import run
 from lab.paths import WorldError
 from lab.progress import Progress
 from lab.worlds.world import World
-from tools.bench import Figures, commands, measure, memory, month, outages, restores, vsphere
+from tools.bench import Figures, commands, measure, memory, month, outages, restores, risks, vsphere
 from tools.bench.agent import look_after
 from tools.bench.calls import CASES, count_cases
 from tools.bench.comparing.command import compare
@@ -123,6 +123,9 @@ def _parser() -> argparse.ArgumentParser:
     )
     parser.add_argument(
         "--vsphere", action="store_true", help="time a round over 1,000 VMs; it has limits"
+    )
+    parser.add_argument(
+        "--risks", action="store_true", help="time `regrow risks` up to 5,000 Nodes; it has limits"
     )
     parser.add_argument("--drain", action="store_true", help="take the drain's figures only")
     parser.add_argument("--volume", action="store_true", help="take the volume's figures only")
@@ -313,6 +316,7 @@ PARTS: dict[str, Callable[[argparse.Namespace], Figures]] = {
     "state_machine": take_state_machine,
     "restore": take_restore,
     "scale": lambda _: about_run() | scale.measure(Progress().say),
+    "risks": lambda _: about_run() | risks.measure(Progress().say),
     "traffic": lambda _: about_run() | scale.traffic(Progress().say),
     "vsphere": lambda arguments: about_run() | vsphere.measure(arguments.rounds, Progress()),
 }
@@ -325,6 +329,7 @@ LIMITS = {
     "calls": month.misses,
     "outages": outages.misses,
     "restore": restores.misses,
+    "risks": risks.misses,
     "scale": scale.misses,
     "vsphere": vsphere.misses,
 }

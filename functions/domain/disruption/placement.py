@@ -61,12 +61,12 @@ class Room:
         unread = [
             one for one in self.targets if one.name not in self.pods and one.name not in excluded
         ]
-        kinds = {(self._reach(pod), frozenset(pod.requests.items())): pod for pod in pods}
+        kinds = {(self.reach_of(pod), frozenset(pod.requests.items())): pod for pod in pods}
         scans: dict[object, Iterator[Node]] = {}
 
         def candidates(pod: Pod) -> Iterator[str]:
             # Pods that differ only in their requests share one scan of the Nodes.
-            reach, scan = self._reach(pod), (node for node in unread if self.reaches(pod, node))
+            reach, scan = self.reach_of(pod), (node for node in unread if self.reaches(pod, node))
             scans[reach], reached = tee(scans.get(reach, scan))
             first = list(islice(reached, 1))
             large = (node for node in chain(first, reached) if not _exceeds(pod, node.allocatable))
@@ -123,7 +123,7 @@ class Room:
         refusals: Mapping[str, str],
         disposed: Set[str],
     ) -> Places:
-        empty = _Packing(self, own, excluded)
+        empty = Packing(self, own, excluded)
         # Pods of a negative priority only keep room free for others.
         serving = [pod for pod in pods if pod.serves and pod.priority >= 0]
         lacks, movable = {}, []
@@ -138,7 +138,7 @@ class Room:
         packing = empty.filled((*ahead, *movable))
         if not all(pod in packing.placed for pod in movable if empty.nodes_for(pod)):
             # Not all fit, so let as many as possible move.
-            small = empty.filled((*ahead, *sorted(movable, key=_size)))
+            small = empty.filled((*ahead, *sorted(movable, key=size_of)))
             packing = max(small, packing, key=lambda one: len(one.placed))
         for pod in (pod for pod in movable if pod not in packing.placed):
             lacks[pod.uid] = Lack(pod, packing.lack(pod), _is_bound(pod, disposed))
@@ -156,7 +156,7 @@ class Room:
 
     def has_room(self, pod: Pod, node: Node) -> bool:
         """Return whether the pod could run on this Node if it were not cordoned."""
-        packing = _Packing(self, None, frozenset())
+        packing = Packing(self, None, frozenset())
         return self.reaches(pod, node, after_recovery=True) and not packing.obstacle(pod, node)
 
     def reaches(self, pod: Pod, node: Node, *, after_recovery: bool = False) -> bool:
@@ -170,12 +170,13 @@ class Room:
 
     def reached(self, pod: Pod) -> Set[str]:
         """Return the targets that were read, and that the pod `reaches`."""
-        reach = self._reach(pod)
+        reach = self.reach_of(pod)
         if reach not in self._reached:
             self._reached[reach] = {one.name for one in self.read if self.reaches(pod, one)}
         return self._reached[reach]
 
-    def _reach(self, pod: Pod) -> object:
+    def reach_of(self, pod: Pod) -> object:
+        """Return a key that is equal for pods which reach the same Nodes."""
         affinities = frozenset(volume.affinity for volume in self.volumes_of(pod))
         return pod.selectors, pod.tolerations, affinities
 
@@ -203,7 +204,7 @@ class Room:
         """Return what each Node that was read has left."""
         # Only a kubelet that has not reported yet names no limit of pods.
         return {
-            name: _less({PODS: 2**63, **self.nodes[name].allocatable}, filter(_takes_room, pods))
+            name: _less({PODS: 2**63, **self.nodes[name].allocatable}, filter(takes_room, pods))
             for name, pods in self.pods.items()
         }
 
@@ -215,7 +216,7 @@ class Room:
         known = ((pod, name) for pod, name in chain(read, others) if name in self.nodes)
         found = _Neighbours()
         for pod, name in known:
-            if _takes_room(pod):
+            if takes_room(pod):
                 found.add(pod, self.nodes[name])
         return found
 
@@ -247,7 +248,7 @@ def _asked_for(term: AntiAffinity) -> Sequence[_Label | None]:
     return [(needed.key, value) for value in needed.values] if needed else [None]
 
 
-class _Packing:
+class Packing:
     """The room of the Nodes that were read, less that of the pods that are `placed`."""
 
     def __init__(self, room: Room, own: Node | None, excluded: Set[str]) -> None:
@@ -260,16 +261,16 @@ class _Packing:
         self._fitting: dict[str, list[Node]] = {}
         self._closed: dict[str, set[_Label]] = {}
 
-    def filled(self, pods: Iterable[Pod]) -> _Packing:
+    def filled(self, pods: Iterable[Pod]) -> Packing:
         """Return this empty room after each of the pods has taken the first Node that fits."""
-        packing = _Packing(self._room, self._own, self._excluded)
+        packing = Packing(self._room, self._own, self._excluded)
         for pod in pods:
             fitting = (one for one in self.nodes_for(pod) if not packing.obstacle(pod, one))
             if node := next(fitting, None):
-                packing._place(pod, node)
+                packing.place(pod, node)
         return packing
 
-    def _place(self, pod: Pod, node: Node) -> None:
+    def place(self, pod: Pod, node: Node) -> None:
         self.placed[pod] = node
         self._left[node.name] = _less(self._left[node.name], [pod])
         self._on[node.name].append(pod)
@@ -293,15 +294,18 @@ class _Packing:
         if resource := _exceeds(pod, _less(left, further) if further else left):
             return resource
         if pod.host_ports:
-            running = filter(_takes_room, self._room.pods[node.name])
+            running = filter(takes_room, self._room.pods[node.name])
             there = (*running, *self._on[node.name], *further)
             taken = [port for other in there for port in other.host_ports]
             if any(own.conflicts_with(port) for own in pod.host_ports for port in taken):
                 return _PORT
+        return _ANTI_AFFINITY if self._repels(pod, node, further) else None
+
+    def _repels(self, pod: Pod, node: Node, further: Sequence[Pod]) -> bool:
         closed = self._closed_to(pod)
         if further:
             closed = closed | _closed_domains(pod, ((one, node) for one in further))
-        return _ANTI_AFFINITY if closed and not closed.isdisjoint(node.labels.items()) else None
+        return bool(closed) and not closed.isdisjoint(node.labels.items())
 
     def lack(self, pod: Pod) -> str:
         """Return what a pod without a place lacks."""
@@ -336,7 +340,7 @@ class _Packing:
 
     def difficulty(self, pod: Pod) -> tuple[int, int, int, str]:
         """Return the key by which pods with few places and large requests come first."""
-        _, cpu, memory = _size(pod)
+        _, cpu, memory = size_of(pod)
         return len(self.nodes_for(pod)), -cpu, -memory, str(pod)
 
     def are_sure(self, pods: Sequence[Pod], rivals: Sequence[Pod]) -> bool:
@@ -399,7 +403,7 @@ def spans_nodes(pod: Pod) -> bool:
     return any(term.topology_key != HOSTNAME_LABEL for term in pod.anti_affinity)
 
 
-def _size(pod: Pod) -> tuple[int, int, int]:
+def size_of(pod: Pod) -> tuple[int, int, int]:
     """Return the key by which important and small pods come first."""
     return -pod.priority, pod.requests.get("cpu", 0), pod.requests.get("memory", 0)
 
@@ -408,7 +412,7 @@ def _is_bound(pod: Pod, disposed: Set[str]) -> bool:
     return pod.owner is None or pod.is_pinned or not disposed.isdisjoint(pod.claims)
 
 
-def _takes_room(pod: Pod) -> bool:
+def takes_room(pod: Pod) -> bool:
     """The scheduler preempts a pod of a negative priority."""
     return not pod.finished and pod.priority >= 0
 
