@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections import Counter, defaultdict
 from collections.abc import Iterable, Iterator, Mapping, Sequence
+from functools import lru_cache
 from typing import Any
 
 from functions.clients.evictions import budgets_of, list_budgets, selects
@@ -22,6 +23,8 @@ _REMOTE_DRIVERS = frozenset({
     "fsx.openzfs.csi.aws.com", "nfs.csi.k8s.io",
 })  # fmt: skip
 _REMOTE_SOURCES = frozenset({"awsElasticBlockStore", "nfs"})
+# Nearly all pods have the same two tolerations.
+_shared_toleration = lru_cache(maxsize=256)(Toleration)
 
 
 def pods_in(api: KubernetesApi, namespace: str) -> Iterator[dict[str, Any]]:
@@ -70,7 +73,7 @@ def _node_selector(raw: dict[str, Any]) -> NodeSelector:
 
 def toleration(raw: dict[str, Any]) -> Toleration:
     value = raw.get("value", "") if raw.get("operator", "Equal") == "Equal" else None
-    return Toleration(
+    return _shared_toleration(
         raw.get("key", ""), raw.get("effect", ""), raw.get("tolerationSeconds"), value
     )
 

@@ -747,7 +747,7 @@ class Node:
         return not marks.isdisjoint(self.annotations)
 
 
-@dataclass(frozen=True)
+@dataclass(frozen=True, slots=True)
 class Pod:
     """A pod on the machine's Node. `finished` means that its phase is Succeeded or Failed."""
 
