@@ -37,6 +37,7 @@ PLAYED = (
 _SPEEDS = {"instant": "without its delays", "aws": "with its usual delays"}
 _TITLES = {"worker": "A worker dies", "scale-in": "A worker leaves, and is drained first"}
 _MACHINES = 3
+_PODS_OF_SHOP = 4
 _READY_WITHIN_S = 300.0
 _BEFORE_A_COMMAND = re.compile(r"(?:^ *|`|: +|&& )(?=(?:regrow|aws|kubectl) [a-z-])", re.MULTILINE)
 
@@ -111,7 +112,33 @@ def _play(
         records.append(stage.drain_a_worker())
         _draw(cluster, witness)
     alerts.end()
+    if all(record["healed"] for record in records):
+        _heading("5. What would the next loss do?")
+        _show_risks(cluster, progress)
     return records
+
+
+def _show_risks(cluster: LightCluster, progress: Progress) -> None:
+    """Deploy a shop, and print the table of `regrow risks`.
+
+    The shop is then deleted, because its local volume would hold up drills in a kept cluster.
+    """
+    _say(f"A shop with {_PODS_OF_SHOP} pods is deployed for a moment.")
+    with progress.watching(lambda: "   waiting for its pods"):
+        cluster.kubectl("apply", "-f", str(Path(__file__).with_name("shop.yaml")))
+        listing = ("get", "pods", "--namespace", "shop")
+        _await(lambda: cluster.kubectl(*listing).count("1/1") == _PODS_OF_SHOP)
+    _say("$ regrow risks --lose nodes --local\n")
+    answer = cluster.regrow("risks", "--lose", "nodes")
+    rows = answer[answer.index("IF LOST") :].partition("\n\n")[0].splitlines()
+    for row in rows:
+        below_why = " " * (3 + rows[0].index("WHY"))
+        print(
+            textwrap.fill(
+                row, 96, initial_indent="   ", subsequent_indent=below_why, break_on_hyphens=False
+            )
+        )
+    cluster.kubectl("delete", "namespace", "shop", "--wait=false")
 
 
 def _await(is_there: Callable[[], bool]) -> None:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import gc
 import sys
 from collections.abc import Sequence
 from datetime import UTC, datetime
@@ -77,6 +78,9 @@ def risks(
     from regrow.risks.text import text
     from regrow.texts.output import show
 
+    # What it reads stays until the end. Searching that for garbage would take a tenth of the time.
+    gc.disable()
+    click.get_current_context().call_on_close(gc.enable)
     found, say, now = find_context(context), _now_and_then(), datetime.now(UTC)
     facts = read(connect_for_lists(found), None if lose == "nodes" else account, found.cluster, say)
     _refuse_unknown(namespaces, facts)

@@ -9,6 +9,7 @@ from html import escape
 from regrow.risks import text
 from regrow.risks.answer import EFFECTS, Effect, JudgedNode, RisksReport
 from regrow.texts.page import document
+from regrow.texts.words import time_text
 
 _STYLE = """<style>
 body { max-width: 72rem; }
@@ -16,27 +17,27 @@ th { text-align: left; font-size: .8rem; color: var(--quiet); padding: .3rem .6r
 .rows { overflow-x: auto; } .rows table { min-width: 44rem; }
 .rows td { white-space: normal; color: var(--text); overflow-wrap: break-word; }
 .rows td:nth-child(3):not(:last-child) { white-space: nowrap; } .rows summary { margin: 0; }
+bdi { display: inline-block; }
 .zone { margin: .6rem 0; } .zone div { line-height: 1; margin-top: .2rem; }
 i { display: inline-block; width: .9rem; height: .9rem; margin: 0 .3rem .2rem 0;
-  vertical-align: middle; border-radius: 2px; background: var(--yes); }
+  vertical-align: middle; border-radius: 2px; }
 .zone i { width: 1.3rem; height: 1.3rem; }
 .legend span { white-space: nowrap; margin-right: 1rem; }
 i.data-lost { background: #8e3bb8; } i.api-down, i.down, i.gone { background: var(--no); }
 i.pending { background: #e0a030; } i.interrupted, i.job-restarted { background: var(--bar); }
 i.api-down, i.gone, i.job-restarted { border-radius: 50%; }
 i.api-down { outline: 2px solid var(--text); outline-offset: -2px; }
+i.harmless { outline: 2px solid var(--yes); outline-offset: -2px; }
 i.unknown { background: var(--line); }
 </style>"""
 
 
 def page(report: RisksReport) -> str:
-    parts = [_STYLE, f"<p><span>Read at {escape(report['at'])}.</span></p>"]
+    parts = [_STYLE, f"<p><span>Read at {time_text(report['at'])}.</span></p>"]
     parts += (f'<p class="summary">{escape(line)}</p>' for line in text.summary(report))
     parts += _map(report)
-    risks = (
-        _row(text.risk_cells(one), [*one["nodes"], *one["zones"]], one["effect"])
-        for one in report["risks"]
-    )
+    cells = zip(report["risks"], text.risk_cells(report["risks"], report), strict=True)
+    risks = (_row(words, one["nodes"], one["effect"]) for one, words in cells)
     parts += _table("If a Node or a zone is lost", text.RISK_COLUMNS, risks)
     blockers = (_row(text.blocker_cells(one), one["nodes"]) for one in report["drain_blockers"])
     parts += _table("What would block a drain", text.BLOCKER_COLUMNS, blockers)
@@ -70,14 +71,19 @@ def _map(report: RisksReport) -> Iterator[str]:
     yield f'<p class="legend">{" ".join(legend.values())}</p>'
 
 
-def _row(cells: Sequence[str], places: Sequence[str], effect: Effect | None = None) -> str:
-    """The first cell unfolds to all `places`, if it does not name them."""
-    shown = list(map(escape, cells))
-    if len(places) > 2 and cells[0] != " or ".join(places):
-        shown[0] = f"<details><summary>{shown[0]}</summary>{escape(', '.join(places))}</details>"
+def _row(cells: Sequence[str], nodes: Sequence[str], effect: Effect | None = None) -> str:
+    """The first cell unfolds to all `nodes`, if it does not name them."""
+    shown = [" ".join(map(_whole, escape(cell).split(" "))) for cell in cells]
+    if len(nodes) > 2:
+        shown[0] = f"<details><summary>{shown[0]}</summary>{escape(', '.join(nodes))}</details>"
     if effect:
         shown[2] = f'<i class="{effect}"></i>{shown[2]}'
     return f"<tr>{''.join(f'<td>{cell}</td>' for cell in shown)}</tr>"
+
+
+def _whole(word: str) -> str:
+    """A browser would break a name at each hyphen."""
+    return f"<bdi>{word}</bdi>" if "-" in word else word
 
 
 def _table(heading: str, columns: Sequence[str], rows: Iterable[str]) -> Iterator[str]:

@@ -31,7 +31,8 @@ from regrow.risks.label_index import LabelIndex
 
 _Raw = dict[str, Any]
 _RUNNING = "status.phase!=Succeeded,status.phase!=Failed"
-_NODES_A_PAGE = 100
+# Larger pages are parsed more slowly, because they do not fit into the CPU's cache.
+NODES_A_PAGE, PODS_A_PAGE = 100, 200
 _NO_POD = (Requirement("", "In"),)
 
 
@@ -42,7 +43,7 @@ def read(api: KubernetesApi, account: Account | None, name: str, say: Say) -> Fa
     `account`, EC2 is not asked.
     """
     unread: dict[Topic, str] = {}
-    listed = api.list("list Nodes", "CoreV1Api", "list_node", most_a_page=_NODES_A_PAGE)
+    listed = api.list("list Nodes", "CoreV1Api", "list_node", most_a_page=NODES_A_PAGE)
     nodes = tuple(map(node_of, _counted(listed, "Nodes", say)))
     if not nodes:
         raise NotReadError(f"{name} has no Nodes.")
@@ -64,7 +65,11 @@ def read(api: KubernetesApi, account: Account | None, name: str, say: Say) -> Fa
             raise
         unread["pdbs"] = str(error)
     listed = api.list(
-        "list Pods", "CoreV1Api", "list_pod_for_all_namespaces", field_selector=_RUNNING
+        "list Pods",
+        "CoreV1Api",
+        "list_pod_for_all_namespaces",
+        most_a_page=PODS_A_PAGE,
+        field_selector=_RUNNING,
     )
     facts = Facts(nodes, (), zones, volumes, unread=unread)
     return _with_pods(facts, _counted(listed, "pods", say), budgets)
@@ -72,7 +77,7 @@ def read(api: KubernetesApi, account: Account | None, name: str, say: Say) -> Fa
 
 def _counted(objects: Iterable[_Raw], kind: str, say: Say) -> Iterator[_Raw]:
     for number, raw in enumerate(objects):
-        if number % _NODES_A_PAGE == 0:
+        if number % NODES_A_PAGE == 0:
             say(f"reading {kind}: {number:,} so far")
         yield raw
 

@@ -9,6 +9,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass
+from functools import lru_cache
 from random import Random
 
 from functions.domain.disruption.placement import Packing, Room, size_of, takes_room
@@ -56,6 +57,7 @@ class Cluster:
         for node, free in self.room.free.items():
             for name, amounts in self.free.items():
                 amounts.change(self.sets.bit[node], 0, free.get(name, 0))
+        self.with_free = lru_cache(4096)(lambda name, need: self.free[name].at_least(need))
         affordable = _PODS_IN_RANDOM_ORDERS // max(1, len(facts.pods))
         self._random_orders = min(_MOST_RANDOM_ORDERS, affordable)
 
@@ -95,6 +97,8 @@ class Rescheduling(Packing):
         self._lost, self._deleted, self._targets = lost, deleted, cluster.targets & ~lost
         self._counts = Counts(cluster.sets, counts)
         self._free = {name: Amounts(list(one.digits)) for name, one in cluster.free.items()}
+        self._with_free_at_first = cluster.with_free
+        self._filled: NodeSet = 0
         self.stuck: list[Pod] = []
 
     def run(
@@ -127,6 +131,7 @@ class Rescheduling(Packing):
         before = self._left[node.name]
         super().place(pod, node)
         after, bit = self._left[node.name], self._sets.bit[node.name]
+        self._filled |= bit
         for name in (PODS, *pod.requests):
             self._free[name].change(bit, before.get(name, 0), after[name])
         self._counts.add(self._rules[pod.uid], node, 1)
@@ -153,7 +158,10 @@ class Rescheduling(Packing):
         nodes = self._rules[pod.uid].reached & self._targets
         for name, need in (*pod.requests.items(), (PODS, UNIT)):
             if nodes and need > 0:
-                nodes &= self._free[name].at_least(need)
+                nodes &= self._with_free_at_first(name, need)
+                # Only the Nodes that have taken a pod have less than at first.
+                if nodes & self._filled:
+                    nodes &= self._free[name].at_least(need)
         return nodes
 
     def _reached(self, pod: Pod) -> list[Node]:

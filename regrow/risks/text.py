@@ -42,8 +42,8 @@ def text(report: RisksReport) -> RenderableType:
     risks = _first(groupby(report["risks"], lambda one: one["effect"]))
     if risks:
         rows = table(*RISK_COLUMNS)
-        for risk in risks:
-            where, workload, effect, why = map(printable, risk_cells(risk))
+        for risk, cells in zip(risks, risk_cells(risks, report), strict=True):
+            where, workload, effect, why = map(printable, cells)
             rows.add_row(where, workload, Text(effect, _COLOURS.get(risk["effect"], "")), why)
         parts += ["", rows, *_more(len(report["risks"]) - len(risks))]
     blockers = _first(groupby(report["drain_blockers"], lambda one: one["cause"]))
@@ -101,20 +101,25 @@ def _etcd(etcd: EtcdQuorum) -> str:
     return f"{state} It keeps its quorum if any one {judged} is lost." if judged else state
 
 
-def risk_cells(risk: Risk) -> tuple[str, str, str, str]:
-    where = [*_some(risk["nodes"], "Nodes", 1), *_some(risk["zones"], "zones", 3)]
-    return " or ".join(where), risk["workload"] or "all", _effect(risk), risk["why"]
+def risk_cells(risks: Iterable[Risk], report: RisksReport) -> Iterator[tuple[str, str, str, str]]:
+    """A row does not name the zone of one of its Nodes, because that goes without saying."""
+    zone_of = {node["name"]: node["zone"] for node in report["nodes"]}
+    for risk in risks:
+        implied = {zone_of[name] for name in risk["nodes"]}
+        zones = [zone for zone in risk["zones"] if zone not in implied]
+        if len(zones) == len(report["zones"]) > 1:
+            zones = ["any zone"]
+        where = " or ".join([*_some(risk["nodes"]), *zones])
+        yield where, risk["workload"] or "all", _effect(risk), risk["why"]
 
 
 def blocker_cells(blocker: DrainBlocker) -> tuple[str, str, str]:
-    where = " or ".join(_some(blocker["nodes"], "Nodes", 1))
+    where = " or ".join(_some(blocker["nodes"]))
     return where, blocker["workload"] or "the Node itself", blocker["why"]
 
 
-def _some(names: Sequence[str], kind: str, most: int) -> Sequence[str]:
-    if len(names) <= max(2, most):
-        return names
-    return names[0], f"{len(names) - 1:,} other {kind}"
+def _some(nodes: Sequence[str]) -> Sequence[str]:
+    return nodes if len(nodes) <= 2 else (nodes[0], f"{len(nodes) - 1:,} other Nodes")
 
 
 def _effect(risk: Risk) -> str:

@@ -43,7 +43,7 @@ class Objects:
     volumes: list[dict[str, Any]] = field(default_factory=list)
     writes: list[str] = field(default_factory=list)
     replaced: dict[str, Any] = field(default_factory=dict)
-    """Answers by their paths. None stands for a missing object."""
+    """Answers by their paths. None stands for a missing object, and a number for that error."""
 
     def add_node(
         self,
@@ -138,7 +138,8 @@ def kubernetes_server(objects: Objects, kubeconfig: Path) -> Iterator[None]:
         def _say(self, content: Any) -> None:
             missing = {"kind": "Status", "reason": "NotFound", "details": {"name": "x"}}
             body = json.dumps(missing if content is None else content).encode()
-            self.send_response(404 if content is None else 200)
+            status = content if isinstance(content, int) else 200
+            self.send_response(404 if content is None else status)
             self.send_header("Content-Type", "application/json")
             self.send_header("Content-Length", str(len(body)))
             self.end_headers()

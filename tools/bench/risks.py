@@ -23,6 +23,7 @@ from urllib.parse import parse_qsl, urlsplit
 
 from lab.paths import CHECKOUT, WorldError
 from regrow.basics.progress import Say
+from regrow.risks.reading import NODES_A_PAGE, PODS_A_PAGE
 from tools.bench import Figures
 from tools.bench.scale.kubernetes import filled, stamp
 from tools.bench.scale.scenes import BORN, SIZES, ZONES, machine, uid
@@ -89,8 +90,8 @@ def serving(scene: str, size: int, folder: Path) -> Iterator[Path]:
     """Yield the kubeconfig of the scene. Lists have the sizes of the pages that Regrow asks for."""
     cluster = _Cluster(scene)
     lists: dict[str, tuple[int, int, Callable[[int], str]]] = {
-        "nodes": (size, 100, cluster.node),
-        "pods": (size * _PODS_EACH, 500, cluster.pod),
+        "nodes": (size, NODES_A_PAGE, cluster.node),
+        "pods": (size * _PODS_EACH, PODS_A_PAGE, cluster.pod),
         "persistentvolumes": (size, 500, cluster.volume),
         "poddisruptionbudgets": (size, 500, cluster.budget),
     }
