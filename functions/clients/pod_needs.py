@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-from collections import Counter
-from collections.abc import Iterator, Mapping
+from collections.abc import Callable, Iterator, Mapping
+from operator import add
 from typing import Any
 
 from functions.clients.kubernetes_api import resources_of
@@ -23,19 +23,29 @@ def requests_of(pod: Raw) -> Resources:
     statuses = (*status.get("containerStatuses", ()), *status.get("initContainerStatuses", ()))
     allocated = {one.get("name"): one.get("allocatedResources", {}) for one in statuses}
 
-    def of(container: Raw) -> Counter[str]:
+    def of(container: Raw) -> Resources:
         had = resources_of(allocated.get(container.get("name"), {}))
-        return Counter(_requested(container)) | Counter(had)
+        return _combined(max, _requested(container), had)
 
-    sidecars: Counter[str] = Counter()
-    starting: Counter[str] = Counter()
+    sidecars: Resources = {}
+    starting: Resources = {}
     for container in spec.get("initContainers", ()):
-        starting |= sidecars + of(container)
+        beside_sidecars = _combined(add, sidecars, of(container))
+        starting = _combined(max, starting, beside_sidecars)
         if _is_sidecar(container):
-            sidecars += of(container)
-    total = sum(map(of, spec.get("containers", ())), sidecars) | starting
-    whole = Counter({**total, **_requested(spec)})
-    return dict(whole + Counter(resources_of(spec.get("overhead", {}))))
+            sidecars = beside_sidecars
+    total = _combined(max, _combined(add, sidecars, *map(of, spec.get("containers", ()))), starting)
+    return _combined(add, {**total, **_requested(spec)}, resources_of(spec.get("overhead", {})))
+
+
+def _combined(combine: Callable[[int, int], int], *each: Resources) -> Resources:
+    """Leave out amounts of zero. `Counter` does the same, but takes twice as long."""
+    found: dict[str, int] = {}
+    for amounts in each:
+        for name, amount in amounts.items():
+            if amount:
+                found[name] = combine(found[name], amount) if name in found else amount
+    return found
 
 
 def _requested(holder: Raw) -> Resources:

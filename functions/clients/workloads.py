@@ -37,8 +37,11 @@ def controller_of(pod: dict[str, Any]) -> dict[str, Any]:
 
 
 def condition(raw: dict[str, Any], kind: str) -> dict[str, Any]:
-    conditions = raw.get("status", {}).get("conditions", [])
-    return next((one for one in conditions if one["type"] == kind), {})
+    conditions: list[dict[str, Any]] = raw.get("status", {}).get("conditions", [])
+    for one in conditions:
+        if one["type"] == kind:
+            return one
+    return {}
 
 
 def workload_of(pod: dict[str, Any]) -> str | None:
