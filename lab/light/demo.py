@@ -1,4 +1,4 @@
-"""`regrow demo`: install Regrow on a light cluster, play two scenes, and tell what happens."""
+"""`regrow demo`: install Regrow on a light cluster, play two scenes, and show its risks."""
 
 from __future__ import annotations
 
@@ -130,14 +130,12 @@ def _show_risks(cluster: LightCluster, progress: Progress) -> None:
         _await(lambda: cluster.kubectl(*listing).count("1/1") == _PODS_OF_SHOP)
     _say("$ regrow risks --lose nodes --local\n")
     answer = cluster.regrow("risks", "--lose", "nodes")
-    rows = answer[answer.index("IF LOST") :].partition("\n\n")[0].splitlines()
+    header, *rows = answer[answer.index("IF LOST") :].partition("\n\n")[0].splitlines()
+    # The last column goes below the others, so that the table fits the width of the story.
+    why = header.index("WHY")
+    _say(header[:why].rstrip())
     for row in rows:
-        below_why = " " * (3 + rows[0].index("WHY"))
-        print(
-            textwrap.fill(
-                row, 96, initial_indent="   ", subsequent_indent=below_why, break_on_hyphens=False
-            )
-        )
+        _say(f"{row[:why].rstrip()}\n       {row[why:]}")
     cluster.kubectl("delete", "namespace", "shop", "--wait=false")
 
 
