@@ -72,7 +72,8 @@ def risks(
     Exit status: 0 read, 1 --fail-on has found its effect, 3 not read. With --fail-on, the status is
     also 3 if only some facts could be read.
     """
-    from regrow.kubeconfig.kubeconfig import connect_for_lists, find_context
+    from regrow.kubeconfig.kubeconfig import find_context
+    from regrow.kubeconfig.long_lists import connect_for_lists
     from regrow.risks.reading import read
     from regrow.risks.report import Question, report
     from regrow.risks.text import text

@@ -18,7 +18,7 @@ import click
 from kubernetes import client
 
 from functions.clients.kubernetes import KubernetesClient
-from functions.clients.kubernetes_api import Credentials, KubernetesApi
+from functions.clients.kubernetes_api import Credentials
 from functions.domain.objects.printable import excerpt, printable, quoted
 from regrow.errors import UserMustActError
 from regrow.kubeconfig.files import (
@@ -33,7 +33,6 @@ from regrow.kubeconfig.login import needs_new_id_token
 from regrow.kubeconfig.transport import Transport
 
 _TIMEOUT_S = (5.0, 15.0)
-_LIST_TIMEOUT_S = (5.0, 60.0)
 _FALLBACKS = ("KUBERNETES_MASTER", "KUBERNETES_SERVICE_HOST")
 """Without a cluster in the kubeconfig, kubectl tries these and then localhost:8080."""
 
@@ -123,19 +122,6 @@ def connect(context: Context) -> KubernetesClient:
     return KubernetesClient(
         lambda: credentials, timeout_s=_TIMEOUT_S, connect=lambda _: api_client(context)
     )
-
-
-def connect_for_lists(context: Context) -> KubernetesApi:
-    """Return a connection for long lists, which the API server compresses to a tenth or less."""
-    credentials = Credentials(context.server, b"", b"", b"")
-
-    def compressing(_: Credentials) -> Any:
-        api = api_client(context)
-        if not context.cluster_fields["disable-compression"]:
-            api.set_default_header("Accept-Encoding", "gzip")
-        return api
-
-    return KubernetesApi(lambda: credentials, timeout_s=_LIST_TIMEOUT_S, connect=compressing)
 
 
 def no_credentials() -> Credentials:

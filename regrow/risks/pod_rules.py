@@ -52,6 +52,10 @@ class Rules:
     spreads: tuple[tuple[Spread, Tally], ...]
     counts_in: tuple[Tally, ...]
 
+    @property
+    def concern_other_pods(self) -> bool:
+        return bool(self.repelled_by or self.spreads or self.counts_in)
+
 
 class Counts:
     """The tallies after some pods have left or come. The tallies themselves stay as they are."""

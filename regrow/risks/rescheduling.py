@@ -76,6 +76,9 @@ class Cluster:
         hopeless = [pod for pod in pods if not choices[pod.uid]]
         # This is the worst order, because pods with many choices take the room of those with few.
         order = [pod for pod in pods if choices[pod.uid]]
+        if not self._random_orders and all(choices[pod.uid] > len(pods) for pod in order):
+            # Each has more Nodes than all others can fill, so only rules between pods may stop one.
+            order = [pod for pod in order if self.rules[pod.uid].concern_other_pods]
         order.sort(key=lambda pod: (-choices[pod.uid], size_of(pod)))
         yield first.run(order, hopeless)
         if len(order) < 2 or (len(first.placed) == len(order) and not self._random_orders):

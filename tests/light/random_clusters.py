@@ -112,6 +112,8 @@ class RandomCluster:
         for pod in self._api.items(_PODS):
             if pod["spec"].get("nodeName") in nodes:
                 self._delete(pod)
+        # A Job waits for ten seconds before it replaces a pod.
+        until(self._has_pods_of_jobs)
         self._settle(is_started=False)
 
     def clear(self):
@@ -158,6 +160,11 @@ class RandomCluster:
         return [
             one["State"]["Name"] for each in answer["Reservations"] for one in each["Instances"]
         ]
+
+    def _has_pods_of_jobs(self):
+        pods = (pod["metadata"] for pod in self._api.items(_PODS))
+        apps = {pod["labels"]["app"] for pod in pods if "deletionTimestamp" not in pod}
+        return all(job["metadata"]["name"] in apps for job in self._api.items(_COLLECTIONS["Job"]))
 
     def _nodes_among(self, names):
         return [node for node in self._api.items(_NODES) if node["metadata"]["name"] in names]

@@ -138,6 +138,23 @@ def test_pods_that_compete_for_one_place_may_each_stay_down(cluster, cpu, least)
     assert ("may stay down" in cluster.run().stdout) == (least == 0)
 
 
+@pytest.mark.slow
+def test_a_large_cluster_with_much_room_still_shows_the_pods_that_compete(cluster):
+    names = [f"{zone}{number}" for zone in "abc" for number in range(44)]
+    pods = [one for app in range(20) for one in replicas(f"app{app}", " ".join(names), cpu="10m")]
+    pods += replicas("web", "a1 b1 c1", **spread("web", minDomains=3))
+    pods += [pod(name, "b2", cpu="1", nodeSelector={"pool": "x"}) for name in ("one", "two")]
+    nodes = [node(one, labels={"pool": "x"} if one in ("b2", "b3") else {}) for one in names]
+    cluster.has(pods, nodes=nodes)
+    assert [row[:3] for row in cluster.rows()] == [
+        ("b2", "shop/one", "may stay down"),
+        ("b2", "shop/two", "may stay down"),
+        ("b", "shop/one", "down until replaced"),
+        ("b", "shop/two", "down until replaced"),
+        ("any zone", "shop/web", "1 of 3 stays Pending"),
+    ]
+
+
 def test_a_higher_priority_gets_the_room_and_preemption_is_named_as_not_judged(cluster):
     pods = [pod("low", "a1", cpu="1"), pod("high", "a1", cpu="1", priority=9)]
     cluster.has(pods, nodes=[node("a1"), node("a2", cpu="1")])
