@@ -20,6 +20,7 @@ Cause = Literal[
     "room",
     "host-port",
     "anti-affinity",
+    "affinity",
     "spread",
     "volumes-unread",
     "one-replica",

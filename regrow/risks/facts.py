@@ -41,7 +41,8 @@ class Facts:
     - `pods`: those that are on one of the `nodes`, and have neither finished nor begun to end.
     - `zones`: the zone of each Node that has a known one.
     - `volumes`: None if they could not be read.
-    - `spreads` and `refusals`: by the uid of each pod that has any.
+    - `spreads`, `affinities` and `refusals`: by the uid of each pod that has any. An affinity is
+      the pod's only required term of affinity to other pods.
     - `unjudged`: the workloads with a rule that Regrow does not judge.
     - `unread`: the error of each read that has failed.
     """
@@ -51,6 +52,7 @@ class Facts:
     zones: Mapping[str, str] = field(default_factory=dict)
     volumes: tuple[Volume, ...] | None = ()
     spreads: Mapping[str, tuple[Spread, ...]] = field(default_factory=dict)
+    affinities: Mapping[str, AntiAffinity] = field(default_factory=dict)
     refusals: Mapping[str, Refusal] = field(default_factory=dict)
     unjudged: Mapping[Topic, Set[Workload]] = field(default_factory=dict)
     unread: Mapping[Topic, str] = field(default_factory=dict)

@@ -1,13 +1,12 @@
 """Turn the scheduling rules of all pods into sets of Nodes. Pure.
 
-Host ports, anti-affinity and topology spread all limit how many pods of some kind a domain may
-have. A domain is the Nodes with one value of a label. So one `Tally` serves all three.
+Host ports, affinity, anti-affinity and topology spread all ask how many pods of some kind a domain
+has. A domain is the Nodes with one value of a label. So one `Tally` serves them all.
 """
 
 from __future__ import annotations
 
 from collections import defaultdict
-from collections.abc import Mapping
 from dataclasses import dataclass, field
 from functools import cache, reduce
 from itertools import islice
@@ -17,7 +16,7 @@ from functions.domain.disruption.placement import Room, takes_room
 from functions.domain.objects.node_selectors import NAME_FIELD
 from functions.domain.objects.pod_needs import AntiAffinity, HostPort
 from functions.domain.objects.resources import Node, Pod
-from regrow.risks.facts import Spread
+from regrow.risks.facts import Facts, Spread
 from regrow.risks.label_index import LabelIndex
 from regrow.risks.node_sets import NodeSet, NodeSets, domain_of, union
 
@@ -42,6 +41,7 @@ class Rules:
     - `admitted`: the Nodes that its selectors and tolerations admit.
     - `reached`: those of them that can also use its volumes.
     - `ports` and `repelled_by`: it needs a domain that has no pod of these tallies.
+    - `attracted_by`: it needs a domain that has a pod of this tally.
     - `counts_in`: the tallies that count this pod.
     """
 
@@ -49,12 +49,13 @@ class Rules:
     reached: NodeSet
     ports: tuple[Tally, ...]
     repelled_by: tuple[Tally, ...]
+    attracted_by: Tally | None
     spreads: tuple[tuple[Spread, Tally], ...]
     counts_in: tuple[Tally, ...]
 
     @property
     def concern_other_pods(self) -> bool:
-        return bool(self.repelled_by or self.spreads or self.counts_in)
+        return bool(self.repelled_by or self.attracted_by or self.spreads or self.counts_in)
 
 
 class Counts:
@@ -80,6 +81,16 @@ class Counts:
             for occupied in self._levels.get(tally, tally.levels).values():
                 nodes ^= nodes & occupied
         return nodes
+
+    def near_enough(self, rules: Rules, nodes: NodeSet) -> NodeSet:
+        """Return those Nodes that the pod's affinity allows (Kubernetes, interpodaffinity).
+
+        A pod that selects itself may go anywhere while no such pod runs.
+        """
+        if (tally := rules.attracted_by) is None:
+            return nodes
+        occupied = union(self._levels.get(tally, tally.levels).values())
+        return nodes & (tally.nodes if not occupied and tally in rules.counts_in else occupied)
 
     def within_skew(self, rules: Rules, nodes: NodeSet, lost: NodeSet, deleted: NodeSet) -> NodeSet:
         """Return those Nodes that the pod's spreads allow (Kubernetes, podtopologyspread).
@@ -110,14 +121,11 @@ def _move(levels: dict[int, NodeSet], domain: NodeSet, old: int, new: int) -> No
             levels[count] = nodes
 
 
-def rules_of(
-    room: Room, sets: NodeSets, spreads: Mapping[str, tuple[Spread, ...]]
-) -> dict[str, Rules]:
-    """Return the rules of each pod of the room by its uid, with tallies of where the pods run."""
-    pods = [pod for there in room.pods.values() for pod in there]
-    book = _Book(room, sets, pods, spreads)
-    found = {pod.uid: book.rules(pod) for pod in pods}
-    for pod in filter(takes_room, pods):
+def rules_of(room: Room, sets: NodeSets, facts: Facts) -> dict[str, Rules]:
+    """Return the rules of each pod by its uid, with tallies of where the pods run."""
+    book = _Book(room, sets, facts)
+    found = {pod.uid: book.rules(pod) for pod in facts.pods}
+    for pod in filter(takes_room, facts.pods):
         node = room.nodes[pod.node_name]
         for tally in found[pod.uid].counts_in:
             if tally.nodes & sets.bit[node.name]:
@@ -131,28 +139,30 @@ def rules_of(
 class _Book:
     """Has the empty tallies of all rules. Pods with equal rules share one `Rules`."""
 
-    def __init__(
-        self, room: Room, sets: NodeSets, pods: list[Pod], spreads: Mapping[str, tuple[Spread, ...]]
-    ) -> None:
-        self._room, self._sets, self._spreads = room, sets, spreads
+    def __init__(self, room: Room, sets: NodeSets, facts: Facts) -> None:
+        self._room, self._sets, pods = room, sets, facts.pods
+        self._spreads, self._affinities = facts.spreads, facts.affinities
         self._reaches: dict[object, tuple[NodeSet, NodeSet]] = {}
         self._known: dict[object, Rules] = {}
         terms = dict.fromkeys(term for pod in pods for term in pod.anti_affinity)
-        self._selected = {term: self._tally(term.topology_key) for term in terms}
+        every = (*terms, *facts.affinities.values())
+        self._selected = {term: self._tally(term.topology_key) for term in every}
         self._holding = {term: self._tally(term.topology_key) for term in terms}
         self._ports = {port: self._tally(NAME_FIELD) for pod in pods for port in pod.host_ports}
         self._conflicting = cache(self._conflicts)
         self._spreading: defaultdict[AntiAffinity, dict[NodeSet, Tally]] = defaultdict(dict)
         # A spread also counts pods that do not have it, so all tallies must exist first.
-        for pod in {(spreads[one.uid], one.selectors, one.tolerations): one
-                    for one in pods if one.uid in spreads}.values():  # fmt: skip
+        spread = (one for one in pods if one.uid in facts.spreads)
+        kinds = {(facts.spreads[one.uid], one.selectors, one.tolerations): one for one in spread}
+        for pod in kinds.values():
             self._spreads_of(pod)
-        self._index = LabelIndex((*terms, *self._spreading))
+        self._index = LabelIndex((*self._selected, *self._spreading))
 
     def rules(self, pod: Pod) -> Rules:
         selecting = tuple(self._index.selecting(pod.namespace, pod.labels))
         reach = self._room.reach_of(pod)
-        key = reach, selecting, pod.anti_affinity, pod.host_ports, self._spreads.get(pod.uid)
+        others = self._spreads.get(pod.uid), self._affinities.get(pod.uid)
+        key = reach, selecting, pod.anti_affinity, pod.host_ports, others
         known = self._known.get(key)
         if known is None:
             known = self._known[key] = self._new_rules(pod, reach, selecting)
@@ -164,6 +174,7 @@ class _Book:
             usable = self._sets.admitted(one.affinity for one in self._room.volumes_of(pod))
             self._reaches[reach] = admitted, admitted & usable
         repelling = [term for term in selecting if term in self._holding]
+        affinity = self._affinities.get(pod.uid)
         return Rules(
             *self._reaches[reach],
             ports=tuple(tally for port in pod.host_ports for tally in self._conflicting(port)),
@@ -171,11 +182,12 @@ class _Book:
                 *(self._selected[term] for term in pod.anti_affinity),
                 *(self._holding[term] for term in repelling),
             ),
+            attracted_by=self._selected[affinity] if affinity else None,
             spreads=self._spreads_of(pod),
             counts_in=(
                 *(self._ports[port] for port in pod.host_ports),
                 *(self._holding[term] for term in pod.anti_affinity),
-                *(self._selected[term] for term in repelling),
+                *(self._selected[term] for term in selecting if term in self._selected),
                 *(one for term in selecting for one in self._spreading.get(term, {}).values()),
             ),
         )

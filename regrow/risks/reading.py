@@ -136,7 +136,7 @@ class _Budgets:
 
 def _with_pods(facts: Facts, listed: Iterable[_Raw], budgets: _Budgets) -> Facts:
     nodes = {node.name for node in facts.nodes}
-    pods, spreads, refusals = [], {}, {}
+    pods, spreads, affinities, refusals = [], {}, {}, {}
     unjudged: defaultdict[Topic, set[Workload]] = defaultdict(set)
     for raw in listed:
         pod = pod_of(raw)
@@ -147,11 +147,20 @@ def _with_pods(facts: Facts, listed: Iterable[_Raw], budgets: _Budgets) -> Facts
             continue
         if pod.has_other_rules and (own := tuple(_spreads_of(pod, raw["spec"]))):
             spreads[pod.uid] = own
+        if pod.has_other_rules and (term := _affinity_of(pod, raw["spec"])):
+            affinities[pod.uid] = term
         if refusal := budgets.refusal(pod, raw):
             refusals[pod.uid] = refusal
         for topic in _unjudged(pod, raw["spec"]):
             unjudged[topic].add(workload_of(pod))
-    return replace(facts, pods=tuple(pods), spreads=spreads, refusals=refusals, unjudged=unjudged)
+    return replace(
+        facts,
+        pods=tuple(pods),
+        spreads=spreads,
+        affinities=affinities,
+        refusals=refusals,
+        unjudged=unjudged,
+    )
 
 
 def _spreads_of(pod: Pod, spec: Mapping[str, Any]) -> Iterator[Spread]:
@@ -172,9 +181,22 @@ def _spreads_of(pod: Pod, spec: Mapping[str, Any]) -> Iterator[Spread]:
             )
 
 
-def _unjudged(pod: Pod, spec: Mapping[str, Any]) -> Iterator[Topic]:
+def _affinity_terms(spec: Mapping[str, Any]) -> list[_Raw]:
     affinity = spec.get("affinity", {}).get("podAffinity", {})
-    if affinity.get("requiredDuringSchedulingIgnoredDuringExecution"):
+    return list(affinity.get("requiredDuringSchedulingIgnoredDuringExecution", ()))
+
+
+def _affinity_of(pod: Pod, spec: Mapping[str, Any]) -> AntiAffinity | None:
+    """Return its required affinity to pods, if that is one term without a namespaceSelector."""
+    match _affinity_terms(spec):
+        case [{"labelSelector": selector} as term] if "namespaceSelector" not in term:
+            namespaces = frozenset(term.get("namespaces") or [pod.namespace])
+            return AntiAffinity(term["topologyKey"], tuple(requirements_of(selector)), namespaces)
+    return None
+
+
+def _unjudged(pod: Pod, spec: Mapping[str, Any]) -> Iterator[Topic]:
+    if pod.has_other_rules and _affinity_terms(spec) and not _affinity_of(pod, spec):
         yield "pod-affinity"
     if spec.get("resourceClaims"):
         yield "resource-claims"

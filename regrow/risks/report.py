@@ -34,6 +34,7 @@ _WHY: Mapping[Cause, str] = {
     "no-controller": "no controller would create it again",
     "volume": "no other Node that accepts it can use its volume",
     "spread": "its topology spread constraint allows no other Node with room",
+    "affinity": "no Node with room is near the pods that its affinity asks for",
     "volumes-unread": "it has a volume, and Regrow cannot read where that may go",
     "job": "the work of its pod is lost, and that counts against its backoffLimit",
 }
@@ -53,6 +54,7 @@ _REMEDIES: Mapping[Cause | BlockerCause, str] = {
     "room": "Add a Node or lower the requests, so that the others have room for the lost pods.",
     "host-port": "Keep more Nodes than pods with the same host port, or use a Service.",
     "anti-affinity": "Make the anti-affinity preferred, or keep a spare Node or zone for it.",
+    "affinity": "Make the affinity preferred, or spread the pods that it asks for.",
     "spread": "In the spread constraint, set nodeTaintsPolicy: Honor and no minDomains, or use "
     "ScheduleAnyway.",
     "volumes-unread": "Get the permission to list PersistentVolumes.",
@@ -74,7 +76,7 @@ _NOT_JUDGED: Mapping[Topic, str] = {
     "volumes": "Lost data, and where pods with volumes may go",
     "pdbs": "Whether PDBs block a drain",
     "zones": "The loss of a zone, for Nodes without a zone label",
-    "pod-affinity": "Required affinity to other pods",
+    "pod-affinity": "Affinity to pods with several terms or a namespaceSelector",
     "resource-claims": "Resource claims",
     "other-scheduler": "The rules of another scheduler",
     "host-path": "Data in hostPath volumes",

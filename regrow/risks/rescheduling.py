@@ -1,8 +1,8 @@
 """Find where the pods of lost Nodes would go. Pure.
 
 This is the `Packing` of the drains, with three differences. It finds Nodes in indexes, because it
-packs each pod of the cluster. It knows topology spread. And it does not choose the best order, as
-a drain can, because the scheduler gets all pods at once. It tries several orders instead.
+packs each pod of the cluster. It knows topology spread and affinity to pods. And it tries several
+orders, because the scheduler gets all pods at once, while a drain can choose the best order.
 """
 
 from __future__ import annotations
@@ -51,7 +51,7 @@ class Cluster:
         )
         self.sets = NodeSets(facts.nodes)
         self.targets = self.sets.of(self.room.targets)
-        self.rules = rules_of(self.room, self.sets, facts.spreads)
+        self.rules = rules_of(self.room, self.sets, facts)
         self.free = {name: Amounts([]) for pod in facts.pods for name in pod.requests}
         self.free |= {PODS: Amounts([]), "cpu": Amounts([])}
         for node, free in self.room.free.items():
@@ -113,20 +113,21 @@ class Rescheduling(Packing):
         """Give each pod the Node with the most free CPU, or the one that `choose` returns."""
         waiting = sorted(order, key=lambda pod: -pod.priority)
         while waiting:
-            skewed: list[Pod] = []
+            later: list[Pod] = []
             placed = len(self.placed)
             for pod in waiting:
                 rules, open_to = self._rules[pod.uid], self.open_to(pod)
-                nodes = self._counts.within_skew(rules, open_to, self._lost, self._deleted)
+                nodes = self._counts.near_enough(rules, open_to)
+                nodes = self._counts.within_skew(rules, nodes, self._lost, self._deleted)
                 if nodes and choose:
                     self.place(pod, choose(list(self._sets.members(nodes))))
                 elif nodes:
                     self.place(pod, self._sets.last(self._free["cpu"].largest(nodes)))
                 else:
-                    (skewed if open_to else self.stuck).append(pod)
-            # A spread may allow a pod after others have been placed.
-            waiting = skewed if len(self.placed) > placed else []
-            self.stuck += () if waiting else skewed
+                    (later if open_to else self.stuck).append(pod)
+            # A spread or an affinity may allow a pod after others have been placed.
+            waiting = later if len(self.placed) > placed else []
+            self.stuck += () if waiting else later
         self.stuck += hopeless
         return self
 
@@ -155,7 +156,9 @@ class Rescheduling(Packing):
             return "room"
         if not (nodes := self._counts.without(rules.ports, nodes)):
             return "host-port"
-        return "spread" if self._counts.without(rules.repelled_by, nodes) else "anti-affinity"
+        if not (nodes := self._counts.without(rules.repelled_by, nodes)):
+            return "anti-affinity"
+        return "spread" if self._counts.near_enough(rules, nodes) else "affinity"
 
     def _with_room(self, pod: Pod) -> NodeSet:
         nodes = self._rules[pod.uid].reached & self._targets

@@ -189,6 +189,26 @@ def test_rules_between_pods_keep_replicas_pending(cluster, rule, cause, nodes, z
     assert [name for one in risks for name in one["zones"]] == zones
 
 
+@pytest.mark.parametrize(
+    ("near", "cache", "down"), [("cache", "a2", []), ("cache", "c2", ["c1"]), ("web", "c2", [])]
+)
+def test_a_pod_needs_room_near_the_pods_of_its_affinity(cluster, near, cache, down):
+    """The Node of the cache is full. A pod that asks for its own kind may start anywhere."""
+    term = {"topologyKey": ZONE, "labelSelector": {"matchLabels": {"app": near}}}
+    web = pod("web", "c1", affinity={"podAffinity": {REQUIRED: [term]}})
+    cluster.has([web, pod("cache", cache, cpu="2")], nodes="a1 a2 c1 c2")
+    risks = cluster.answer_of("--lose", "nodes")["risks"]
+    assert [name for one in risks if one["cause"] == "affinity" for name in one["nodes"]] == down
+
+
+def test_a_pod_follows_the_pod_of_its_affinity_that_is_lost_with_it(cluster):
+    term = {"topologyKey": HOST, "labelSelector": {"matchLabels": {"app": "cache"}}}
+    cluster.has(
+        [pod("web", "a1", affinity={"podAffinity": {REQUIRED: [term]}}), pod("cache", "a1")]
+    )
+    assert [one["effect"] for one in cluster.answer_of()["risks"]] == ["interrupted"] * 2
+
+
 def test_a_row_about_each_zone_is_folded(cluster):
     cluster.has(replicas("web", "a1 b1 c1", **spread("web")))
     assert [row[:3] for row in cluster.rows()] == [("any zone", "shop/web", "1 of 3 stays Pending")]
@@ -255,7 +275,7 @@ def test_it_names_what_would_block_a_drain(cluster):
 
 
 def test_it_names_the_workloads_whose_rules_it_does_not_judge(cluster):
-    near = {"podAffinity": {REQUIRED: [{"topologyKey": HOST}]}}
+    near = {"podAffinity": {REQUIRED: [{"topologyKey": HOST}, {"topologyKey": ZONE}]}}
     pods = [
         pod("near", "a1", affinity=near),
         pod("gang", "a1", schedulerName="volcano"),
