@@ -1,4 +1,4 @@
-"""`regrow demo`: install Regrow on a light cluster, play two scenes, and tell what happens."""
+"""`regrow demo`: install Regrow on a light cluster, play two scenes, and show its risks."""
 
 from __future__ import annotations
 
@@ -37,6 +37,7 @@ PLAYED = (
 _SPEEDS = {"instant": "without its delays", "aws": "with its usual delays"}
 _TITLES = {"worker": "A worker dies", "scale-in": "A worker leaves, and is drained first"}
 _MACHINES = 3
+_PODS_OF_SHOP = 4
 _READY_WITHIN_S = 300.0
 _BEFORE_A_COMMAND = re.compile(r"(?:^ *|`|: +|&& )(?=(?:regrow|aws|kubectl) [a-z-])", re.MULTILINE)
 
@@ -111,7 +112,31 @@ def _play(
         records.append(stage.drain_a_worker())
         _draw(cluster, witness)
     alerts.end()
+    if all(record["healed"] for record in records):
+        _heading("5. What would the next loss do?")
+        _show_risks(cluster, progress)
     return records
+
+
+def _show_risks(cluster: LightCluster, progress: Progress) -> None:
+    """Deploy a shop, and print the table of `regrow risks`.
+
+    The shop is then deleted, because its local volume would hold up drills in a kept cluster.
+    """
+    _say(f"A shop with {_PODS_OF_SHOP} pods is deployed for a moment.")
+    with progress.watching(lambda: "   waiting for its pods"):
+        cluster.kubectl("apply", "-f", str(Path(__file__).with_name("shop.yaml")))
+        listing = ("get", "pods", "--namespace", "shop")
+        _await(lambda: cluster.kubectl(*listing).count("1/1") == _PODS_OF_SHOP)
+    _say("$ regrow risks --lose nodes --local\n")
+    answer = cluster.regrow("risks", "--lose", "nodes")
+    header, *rows = answer[answer.index("IF LOST") :].partition("\n\n")[0].splitlines()
+    # The last column goes below the others, so that the table fits the width of the story.
+    why = header.index("WHY")
+    _say(header[:why].rstrip())
+    for row in rows:
+        _say(f"{row[:why].rstrip()}\n       {row[why:]}")
+    cluster.kubectl("delete", "namespace", "shop", "--wait=false")
 
 
 def _await(is_there: Callable[[], bool]) -> None:
