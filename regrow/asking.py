@@ -7,7 +7,7 @@ import json
 import sys
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field, replace
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 import click
 
@@ -16,6 +16,9 @@ from regrow.basics.changes import Change, Plan
 from regrow.basics.progress import Progress, Say
 from regrow.errors import deployment_errors
 from regrow.installation import Account
+
+if TYPE_CHECKING:
+    from regrow.texts.json_output import DryRun
 
 
 @dataclass(frozen=True)
@@ -103,7 +106,8 @@ class Confirmation:
             return
         context = click.get_current_context()
         as_json = context.params.get("output") == "json"
-        text = json.dumps({"plan": plan.strip(), **fields}) if as_json else plan
+        answer: DryRun = {"plan": plan.strip()}
+        text = json.dumps({**answer, **fields}) if as_json else plan
         click.echo(text)
         click.echo("This was a dry run. Nothing was changed.", err=True)
         context.exit()

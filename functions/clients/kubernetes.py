@@ -170,7 +170,7 @@ class KubernetesClient:
             namespace=namespace,
             label_selector=selector,
         )
-        return tuple(map(_pod, islice(pods, most)))
+        return tuple(map(pod_of, islice(pods, most)))
 
     def exhausted_budgets(self) -> Mapping[str, frozenset[str]]:
         return workloads.exhausted_budgets(self._api)

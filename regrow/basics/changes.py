@@ -8,7 +8,7 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field
 from enum import StrEnum
-from typing import Any
+from typing import TypedDict
 
 from functions.domain.objects.printable import excerpt
 from regrow.basics.progress import Say
@@ -23,6 +23,13 @@ class Action(StrEnum):
     CHECK = "check"
     """For a step that finds its difference only when it runs. It does not count as a change."""
     KEEP = "keep"
+
+
+class PlannedChange(TypedDict):
+    action: Action
+    subject: str
+    # Such as the old and the new value of a parameter.
+    details: list[str]
 
 
 class Kind(StrEnum):
@@ -108,7 +115,7 @@ class Plan:
         paragraphs = (summary, "\n".join(lines), "\n".join(self.notes))
         return "\n\n".join(filter(None, paragraphs)) + "\n"
 
-    def to_data(self) -> list[dict[str, Any]]:
+    def to_data(self) -> list[PlannedChange]:
         return [
             {"action": change.action, "subject": change.subject, "details": list(change.details)}
             for change in self.changes

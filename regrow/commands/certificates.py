@@ -17,6 +17,7 @@ from regrow.installation import Installation, Target
 
 if TYPE_CHECKING:
     from functions.admin.answers.overview import OverviewReport
+    from regrow.texts.json_output import RecoveryAnswer
 
 
 @click.command()
@@ -69,11 +70,12 @@ def _recover(
     recovery = Recovery(cluster, account.client("ec2"), account.client("ssm"), Progress().say)
     with deployment_errors():
         found = recovery.find(datetime.now(UTC))
-    answer = {
+    answer: RecoveryAnswer = {
         "cluster": cluster,
         "renewed": found.to_renew,
         "expired_workers": list(found.workers),
         "unreached": dict(found.unreached),
+        "replaced_workers": [],
     }
     confirmation.about(account).ask(certificates_text.plan(answer, replaces=replace_workers))
     with deployment_errors("Remove the cause, and run the command again."):

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from pathlib import Path
+from typing import TYPE_CHECKING
 
 import click
 
@@ -16,6 +17,9 @@ from regrow.commands.options import (
 from regrow.errors import deployment_errors
 from regrow.installation import Account
 from regrow.operations.cluster_preview import existing_plan, preview_of, show_result
+
+if TYPE_CHECKING:
+    from regrow.texts.json_output import CheckedFile
 
 
 @click.command()
@@ -31,11 +35,17 @@ def check(account: Account, file: Path, output: str, context: str | None) -> Non
         if existing := existing_plan(account, file, context, checks=True):
             name, plan = existing
             text = "\n".join([f"{file} can be applied to {name}.", *plan.notes])
-            show_result({"cluster": name, "notes": list(plan.notes)}, printable_lines(text), output)
+            result: CheckedFile = {"cluster": name, "notes": list(plan.notes)}
+            show_result(result, printable_lines(text), output)
             return
         preview = preview_of(account, file)
         warnings = preview.warnings() + preview.refusals()
     checked, name = preview.creation.checked, preview.creation.spec.name
-    result = {"cluster": name, "new": checked.new, "zones": list(checked.zones)}
+    result = {
+        "cluster": name,
+        "new": checked.new,
+        "zones": list(checked.zones),
+        "warnings": warnings,
+    }
     text = f"{name} can be {'created' if checked.new else 'updated'}.\n{as_warnings(warnings)}"
-    show_result(result | {"warnings": warnings}, text.rstrip(), output)
+    show_result(result, text.rstrip(), output)

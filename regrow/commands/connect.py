@@ -22,6 +22,7 @@ if TYPE_CHECKING:
     from regrow.connecting.connection import Connection
     from regrow.connecting.credential import Credential
     from regrow.connecting.tunnel import Tunnel
+    from regrow.texts.json_output import Connected
 
 _DIRECT_WITHIN_S = 3.0
 
@@ -110,7 +111,7 @@ def _connect(
     entry = _cluster_entry(credential, tunnel)
     if copy := add_context(file, connection.name, entry, _user_entry(connection, tunnel)):
         click.echo(printable(f"The comments of {file} are now only in {copy}."), err=True)
-    result = {
+    result: Connected = {
         "cluster": found.cluster,
         "context": connection.name,
         "kubeconfig": str(file),

@@ -19,6 +19,7 @@ from regrow.installation import Installation, Target
 if TYPE_CHECKING:
     from functions.admin.answers.etcd import EtcdReport, RestorePreview
     from functions.admin.answers.overview import OverviewReport
+    from regrow.texts.json_output import EtcdAnswer
 
 
 @click.command()
@@ -47,7 +48,8 @@ def etcd(target: Target) -> None:
         )
     preview, readiness = _readiness(installation)
     text = etcd_text.members(control_plane, readiness)
-    show({**control_plane, "restore": preview}, text, target.output)
+    answer: EtcdAnswer = {**control_plane, "restore": preview}
+    show(answer, text, target.output)
     sys.exit(_etcd_exit_code(etcd_state))
 
 

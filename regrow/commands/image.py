@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 from datetime import UTC, datetime
+from typing import TYPE_CHECKING
 
 import click
 
@@ -11,6 +12,9 @@ from regrow.asking import Confirmation, ask_first
 from regrow.commands.options import account_rules, in_an_account, with_output
 from regrow.errors import deployment_errors
 from regrow.installation import Account
+
+if TYPE_CHECKING:
+    from regrow.texts.json_output import ImageAnswer
 
 _MIRROR = "A mirror: a line of sources.list without `deb`, or a baseurl of dnf."
 
@@ -75,7 +79,7 @@ def image(
         if confirmation.dry_run or not plan.image_id:
             confirmation.about(account).ask_at_terminal(str(plan))
         image_id = carry_out(plan, session, Progress().say)
-    result = {
+    result: ImageAnswer = {
         "image": image_id,
         "architecture": architecture,
         "stock_image": plan.stock["ImageId"],

@@ -5,7 +5,6 @@ from __future__ import annotations
 import json
 import re
 from collections.abc import Callable, Sequence
-from dataclasses import asdict
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
@@ -19,6 +18,7 @@ from regrow.installation import Account
 
 if TYPE_CHECKING:
     from regrow.policies.documents import Place, Policy
+    from regrow.texts.json_output import Policies
 
 _NO_BOUNDARY = (
     "Warning: without a permissions boundary, these policies amount to administrator access. Their "
@@ -140,7 +140,10 @@ def _show(policies: Sequence[Policy], remedy: str | None, folder: Path | None, o
     """Print or write the policies. `remedy` says how to name a boundary, if they have none."""
     commands = _write(policies, folder) if folder else []
     if output == "json":
-        shown = {"policies": list(map(asdict, policies)), "has_boundary": remedy is None}
+        shown: Policies = {
+            "policies": [{"name": one.name, "document": one.document} for one in policies],
+            "has_boundary": remedy is None,
+        }
         click.echo(json.dumps(shown, indent=2))
     elif folder:
         click.echo("\n".join(commands))

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 from dataclasses import asdict
+from typing import TYPE_CHECKING
 
 import click
 
@@ -11,6 +12,9 @@ from functions.domain.objects.printable import excerpt
 from regrow.asking import Confirmation, ask_first, carry_out
 from regrow.commands.options import of_a_cluster
 from regrow.installation import Target
+
+if TYPE_CHECKING:
+    from regrow.texts.json_output import ChangedSetting
 
 
 def _complete(context: click.Context, _: click.Parameter, typed: str) -> list[str]:
@@ -84,6 +88,7 @@ def _change(
     confirmation.about(target.account, {"cluster": previous.cluster}).approve(plan)
     carry_out(plan)
     if target.output == "json":
-        click.echo(json.dumps({"changes": plan.to_data()}, indent=2))
+        answer: ChangedSetting = {"changes": plan.to_data()}
+        click.echo(json.dumps(answer, indent=2))
     elif not plan.is_empty:
         click.echo("The change is in effect.")

@@ -33,10 +33,8 @@ Its `resource_type` says which other keys it has. This module reads three types:
 class Deployed:
     """One function in the account.
 
-    `wakes` says what invokes it: a queue, a schedule or a rule. It is `("by hand",)` if chalice has
+    `wakes` says what invokes it: a queue, a schedule or a rule. It is `by hand` if chalice has
     recorded no such trigger.
-
-    `--output json` prints the names of these fields, so they must not change.
     """
 
     name: str

@@ -15,7 +15,7 @@ import click
 
 from functions.admin.answers.history import Report
 from functions.admin.answers.machine import ExplainedMachine
-from functions.admin.incidents import incidents
+from functions.domain.incidents.incidents import incidents
 from regrow.basics.advice import follow_up
 from regrow.errors import NotReadError, UserMustActError
 from regrow.installation import Installation

@@ -13,6 +13,7 @@ from regrow.errors import IN_TROUBLE
 from regrow.installation import Installation
 from regrow.operations.following import read_patiently
 from regrow.texts import readiness_text
+from regrow.texts.json_output import RehearsalAnswer
 from regrow.texts.output import show
 
 _READ_EVERY_S = 2.0
@@ -36,7 +37,7 @@ def rehearse(installation: Installation, output: str, *, dry_run: bool) -> None:
     lines += [f"A restore would fail: {one['reason']}." for one in found]
     lines += readiness_text.remedies(found)
     lines += [f"Not checked: {reason}" for reason in (ready["unread"] if ready else ())]
-    answer = {"rehearsal": rehearsal, "waits_for": waits_for, "readiness": ready}
+    answer: RehearsalAnswer = {"rehearsal": rehearsal, "waits_for": waits_for, "readiness": ready}
     show(answer, "\n".join(lines), output)
     if found or not rehearsal or rehearsal["result"] != "passed":
         sys.exit(IN_TROUBLE)

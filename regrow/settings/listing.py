@@ -55,8 +55,10 @@ class Row:
     kind: Kind
     name: str
     value: str
+    # Stable. The value that applies unless one is set.
     default: str
     meaning: str
+    # The operator has set the value.
     is_set: bool
     group: str | None = None
     applies: bool = True

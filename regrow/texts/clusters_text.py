@@ -20,21 +20,27 @@ _COLOURS = {"healthy": "green", "in trouble": "red", "not read": "yellow"}
 
 @dataclass(frozen=True)
 class ClusterLine:
-    """The fields are those of `-o json`. None means that Regrow does not know."""
+    """One cluster of `status --all`. None means that Regrow does not know."""
 
     cluster: str | None
     region: str | None
     profile: str | None
+    # `healthy`, `in trouble` or `not read`.
     health: str = "not read"
     summary: str = ""
     machines_in_trouble: int | None = None
+    # The names of the active alerts.
     alerts: tuple[str, ...] | None = None
+    # The installed version.
     regrow: str | None = None
     kubernetes: str | None = None
+    # When the support for its version of Kubernetes ends.
     support_ends: str | None = None
     oldest_image_days: int | None = None
+    # When the last rehearsal of a restore passed.
     restore_proven_at: str | None = None
     last_rehearsal_failed: bool = False
+    # When the first certificate of a control plane expires.
     next_expiry: str | None = None
     paused: bool | None = None
 

@@ -5,7 +5,6 @@ from __future__ import annotations
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 from dataclasses import dataclass
-from typing import Any
 
 from functions.admin.answers.overview import OverviewReport, PauseReport
 from functions.admin.cluster_health import health_of
@@ -21,6 +20,7 @@ from regrow.installation import Installation
 from regrow.operations.following import read_patiently
 from regrow.operations.renewal import RenewalRefusedError, follow_renewals, renewal_request
 from regrow.texts import renewal_text, status_text
+from regrow.texts.json_output import Upgraded
 from regrow.upgrade.control_planes import ControlPlanes
 from regrow.upgrade.launch_templates import LaunchTemplates
 from regrow.upgrade.versions import (
@@ -65,7 +65,7 @@ class Upgrade:
         title = f"Cluster {self.installation.cluster}: Kubernetes {oldest} -> {target}"
         return "\n".join([title, *lines])
 
-    def carry_out(self) -> dict[str, Any]:
+    def carry_out(self) -> Upgraded:
         target = self.templates.get_images()
         # Building an image takes minutes, and decides the patch version.
         found = self._checked(target)

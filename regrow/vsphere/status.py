@@ -2,12 +2,11 @@
 
 from __future__ import annotations
 
-from typing import Any
-
 from rich.console import Group, RenderableType
 
 from functions.domain.objects.printable import listed
 from functions.errors import RegrowError
+from regrow.texts.json_output import VsphereNode, VsphereStatus
 from regrow.texts.output import table
 from regrow.vsphere.decision import HEALTHY, decide
 from regrow.vsphere.facts import Facts, Vm
@@ -17,7 +16,7 @@ from regrow.vsphere.reports import next_step
 from regrow.vsphere.vcenter import VCenter
 
 
-def answer_of(seen: Observation, vcenter: VCenter) -> dict[str, Any]:
+def answer_of(seen: Observation, vcenter: VCenter) -> VsphereStatus:
     nodes = [_node(facts, seen) for facts in seen.nodes]
     return {
         "healthy": not seen.problem and all(one["state"] == HEALTHY for one in nodes),
@@ -27,7 +26,7 @@ def answer_of(seen: Observation, vcenter: VCenter) -> dict[str, Any]:
     }
 
 
-def text_of(answer: dict[str, Any]) -> RenderableType:
+def text_of(answer: VsphereStatus) -> RenderableType:
     nodes = answer["nodes"]
     troubled = [one for one in nodes if one["state"] != HEALTHY]
     summary = f"{len(nodes) - len(troubled)} of {len(nodes)} Nodes are healthy."
@@ -35,24 +34,25 @@ def text_of(answer: dict[str, Any]) -> RenderableType:
     if troubled:
         rows = table("NODE", "VM", "HOST", "STATE", "WHY")
         for one in troubled:
-            rows.add_row(*(one[key] or "-" for key in ("name", "vm", "host", "state", "reason")))
+            cells = (one["name"], one["vm"], one["host"], one["state"], one["reason"])
+            rows.add_row(*(cell or "-" for cell in cells))
         parts += ["", rows]
     if answer["warnings"]:
         parts += ["", *(f"Warning: {one}" for one in answer["warnings"])]
     return Group(*parts)
 
 
-def _node(facts: Facts, seen: Observation) -> dict[str, Any]:
+def _node(facts: Facts, seen: Observation) -> VsphereNode:
     decision, vm = decide(facts, seen.at), facts.vm if isinstance(facts.vm, Vm) else None
     return {
         "name": facts.node.name,
-        "vm": vm and vm.name,
-        "host": vm and vm.host,
-        "power": vm and vm.power.value,
+        "vm": vm.name if vm else None,
+        "host": vm.host if vm else None,
+        "power": vm.power.value if vm else None,
         "out_of_service": facts.node.out_of_service,
         "state": decision.state,
         "reason": next_step(decision),
-        "action": decision.action and decision.action.value,
+        "action": decision.action.value if decision.action else None,
     }
 
 

@@ -6,6 +6,7 @@ product, or give the reason in `intended.toml`. Never change a record.
 
 from __future__ import annotations
 
+import re
 import tomllib
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
@@ -135,6 +136,15 @@ def test_the_next_release_records_the_stable_fields_and_no_page_for_contributors
     assert "docs/reference/settings.md" in pages and "CONTRIBUTING.md" not in pages
     rows = "| **`alerts`** | list | as in `-o json` |\n| `held` | string | the `reason` |"
     assert stable_fields({"docs/reference/json.md": rows}) == {"alerts"}
+
+
+def test_the_reference_calls_each_recorded_json_field_stable():
+    recorded = record.interfaces()
+    answers = [*recorded["typed"].values(), *recorded["payloads"].values()]
+    paths = " ".join(path for one in answers for path in one.get("JSON", ()))
+    page = "docs/reference/json.md"
+    stable = stable_fields({page: (CHECKOUT / page).read_text()})
+    assert {"alerts"} <= set(re.findall(r"\.(\w+)", paths)) <= stable
 
 
 def test_an_addition_is_no_difference_unless_it_is_required():

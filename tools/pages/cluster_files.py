@@ -57,9 +57,9 @@ def _known() -> dict[str, _Declared]:
         "control_planes": _of(CLUSTER, spec.CONTROL_PLANE_FIELDS) | _plain(of_control_planes),
         "workers": _of(WORKERS, spec.WORKER_FIELDS) | _plain(of_workers),
         "builder": _plain(one.name for one in dataclass_fields(BuilderSpec)),
-        "manifests": _plain([*add_ons._NETWORK_FIELDS, add_ons.NEW_ONLY]),
-        "existing": _plain([*existing_spec._FIELDS, *existing_spec._SECTIONS]),
-        "existing_network": _plain(existing_spec._NETWORK),
+        "manifests": _plain([*add_ons.POD_NETWORK_FIELDS, add_ons.NEW_ONLY]),
+        "existing": _plain([*existing_spec.FIELDS, *existing_spec.SECTIONS]),
+        "existing_network": _plain(existing_spec.NETWORK_FIELDS),
         "tell": _plain(spec.ALERT_FIELDS),
         "account": _plain(spec.ACCOUNT_FIELDS),
     }

@@ -21,7 +21,9 @@ from functions.admin.answers import actions, etcd, history, machine, overview, r
 from regrow.cluster.create.creating import Created
 from regrow.cluster.create.previewing import Entry as Difference
 from regrow.deploy.deploying import Deployment
+from regrow.risks.answer import RisksReport
 from regrow.settings.listing import Row as Setting
+from regrow.texts import json_output
 from regrow.texts.clusters_text import ClusterLine
 
 ANSWERS: list[tuple[str, Any]] = [
@@ -30,18 +32,30 @@ ANSWERS: list[tuple[str, Any]] = [
     ("`machines`", list[machine.MachineSummary]),
     ("`explain`", machine.ExplainedMachine),
     ("`history`", history.Report),
+    ("`etcd`", json_output.EtcdAnswer),
+    ("`risks`", RisksReport),
     ("`snapshots`", etcd.SnapshotList),
     ("`certificates`", overview.UpkeepReport),
+    ("`certificates --recover`", json_output.RecoveryAnswer),
     ("`pause`, `resume`, `admit`, `drill`, `replace`", actions.ActionAnswer),
     ("`renew`", renewals.RenewAnswer),
     ("`restore`", etcd.RestoreReport),
     ("`restore --dry-run`, or with nothing to restore", etcd.RestorePreview),
     ("`restore --stop`", etcd.RestoreAnswer),
+    ("`restore --rehearse`", json_output.RehearsalAnswer),
     ("`dead-letters`", actions.DeadLetters),
     ("`settings`", list[Setting]),
+    ("`settings set`, `settings unset`", json_output.ChangedSetting),
     ("`diff`, `create --dry-run`", list[Difference]),
     ("`create`", Created),
     ("`deploy`", Deployment),
+    ("`check`", json_output.CheckedFile),
+    ("`connect`", json_output.Connected),
+    ("`image`", json_output.ImageAnswer),
+    ("`upgrade`", json_output.Upgraded),
+    ("`policy`", json_output.Policies),
+    ("`vsphere status`", json_output.VsphereStatus),
+    ("other commands with `--dry-run`, such as `install`, `heal` and `pause`", json_output.DryRun),
 ]
 """What each command prints with `-o json`."""
 

@@ -9,16 +9,20 @@ class ActionAnswer(TypedDict, total=False):
     did: str
     would: str
     at: str
-    # A termination or an admission.
+    # The instance that is terminated or admitted.
     machine: str
     group: str
+    # Whether it is drained before its termination.
     how: str
     warning: str
+    # In a dry run: what the termination would do to its pods.
     risks: list[str]
-    # A pause or its end.
+    # What a pause or its end is about.
     of: str
+    # When the pause or the admission ends.
     until: str
     reason: str
+    # The pauses that remain.
     still_paused: str
     # The number of the last restore that does not answer the request.
     after: int
@@ -29,8 +33,9 @@ class DeadLetterReport(TypedDict):
     id: str
     machines: list[str]
     sent_at: str
-    # This also counts how often `dead-letters` has read the message.
+    # How often the message was received. This also counts the reads by `dead-letters`.
     received: int
+    # Stable. The message, up to its first 1,000 characters.
     body: str
     # Why the message cannot return to its queue.
     stays: str | None

@@ -13,6 +13,7 @@ class MemberReport(TypedDict):
     is_learner: bool
     is_leader: bool
     responds: bool
+    # Its alarms in etcd, such as `NOSPACE`.
     alarms: list[str]
     version: str | None
 
@@ -27,14 +28,18 @@ class EtcdReport(TypedDict, total=False):
 
 class ControlPlaneReport(TypedDict):
     etcd: EtcdReport
+    # The time of the last snapshot.
     snapshot_at: str | UnknownReport | None
 
 
 class SnapshotReport(TypedDict):
+    # Its key in the S3 bucket.
     key: str
     at: str
+    # The revision of etcd that it has.
     revision: int | None
     kubernetes: str | None
+    # The certificate authorities were saved with it.
     authorities_saved: bool
     # Only a snapshot that the operator has chosen has this.
     bucket: NotRequired[str]
@@ -57,10 +62,10 @@ class RehearsalReport(TypedDict):
 
 
 class RehearsalsReport(TypedDict):
-    """The fields are those of `Rehearsals`."""
-
+    # The rehearsal that runs now.
     open: RehearsalReport | None
     last: RehearsalReport | None
+    # The last one that has passed or failed.
     verdict: RehearsalReport | None
     checked_at: str | None
     waits_for: str | None
@@ -69,24 +74,32 @@ class RehearsalsReport(TypedDict):
 class ObstacleReport(TypedDict):
     reason: str
     remedy: str | None
+    # Regrow sends an alert about it.
     alerts: NotRequired[bool]
 
 
 class ReadinessReport(TypedDict):
     """What would stop a restore if the quorum were lost now."""
 
+    # The value of `REGROW_RESTORE`.
     setting: str
     saves_authorities: bool
-    # These two are empty if nothing would stop that remedy. `obstacles` adds what helps.
+    # What would stop a restore from a surviving control plane.
     against_survivor: list[str]
+    # What would stop a restore from a snapshot.
     against_snapshot: list[str]
+    # All obstacles, with what helps.
     obstacles: list[ObstacleReport]
-    # The snapshots are useless, and the operator has not chosen that.
+    # Stable. Why no snapshot would bring a lost cluster back, unless the operator has chosen that.
     unrestorable: ObstacleReport | None
+    # What Regrow could not check.
     unread: list[str]
     warnings: list[str]
+    # The control planes join by the operator's own script.
     protected: bool
+    # The time between snapshots, or the age of the last one if that is longer.
     loses_at_most_s: int | None
+    # A restore is rehearsed each day.
     rehearses: bool
     rehearsals: RehearsalsReport
 
@@ -94,11 +107,14 @@ class ReadinessReport(TypedDict):
 class SurvivorReport(TypedDict):
     machine: str
     zone: str | None
+    # The state of the instance in EC2.
     state: str | None
     lifecycle_state: str | None
-    # yes, damaged, outdated, incomplete, no or unknown. `problem` explains the last.
+    # Whether it has usable data: `yes`, `damaged`, `outdated`, `incomplete`, `no` or `unknown`.
     data: str
+    # Why that is unknown.
     problem: str | None
+    # Its data has all writes before this time.
     data_not_older_than: str | None
     cluster_id: str | None
     member_id: str | None
@@ -107,6 +123,7 @@ class SurvivorReport(TypedDict):
 
 class EvidenceReport(TypedDict):
     has_quorum: bool
+    # How many control planes the cluster should have.
     desired: int
     # Each control plane that is not proven to be terminated.
     machines: list[SurvivorReport]
@@ -117,11 +134,14 @@ class EvidenceReport(TypedDict):
 class RemedyReport(TypedDict):
     kind: str
     reason: str
+    # What would be lost, in words.
     loss: str
     machines: list[str]
     broken_hosts: list[str]
     survivors: list[str]
     snapshot: SnapshotReport | None
+    # Stable. No write before this time is lost. It is None if nothing is lost, and a time in 1970
+    # if the age of the data is unknown.
     data_not_older_than: str | None
     warning: str | None
 
@@ -129,6 +149,7 @@ class RemedyReport(TypedDict):
 class RefusalReport(TypedDict):
     obstacle: str
     reason: str
+    # What would end the refusal.
     lifted_by: str | None
 
 
@@ -147,15 +168,17 @@ class RestoreSource(TypedDict):
 
 class RestoreReport(TypedDict):
     number: int
+    # It has not ended yet.
     open: bool
     stage: str
-    # None for an automatic restore.
+    # When the operator asked for it. None for an automatic restore.
     requested_at: str | None
     begins_at: str
+    # Stable. How it brings etcd back.
     remedy: RemedyReport
     steps: list[RestoreStep]
     waits_for: str | None
-    # None until the data is chosen.
+    # Where the data comes from. None until that is chosen.
     source: RestoreSource | None
     # The lines of the alert about its end.
     report: list[str]
@@ -186,9 +209,11 @@ class RestorePreview(RestoreAnswer):
     cluster: str
     evidence: EvidenceReport | None
     readiness: ReadinessReport | None
+    # Stable. How Regrow would bring etcd back.
     remedy: RemedyReport | None
     # What a request for this remedy must contain.
     accept: dict[str, Any] | None
+    # Why no remedy is possible.
     refused: RefusalReport | None
     # The control planes join by the operator's own script.
     protected: bool

@@ -45,6 +45,7 @@ class IncidentReport(TypedDict):
     # The cause as the totals count it, such as `spot-interruption`.
     cause_code: str
     began_at: str
+    # None while the incident lasts.
     ended_at: str | None
     result: str | None
     # Its five worst workloads. None if they are not recorded.
@@ -52,20 +53,26 @@ class IncidentReport(TypedDict):
 
 
 class SavedEvidence(TypedDict):
-    """The fields are those of `MachineEvidence`."""
+    """What Regrow has saved about a machine that failed."""
 
     at: str
     occasion: str
+    # The likely cause.
     cause: str
+    # The part that shows it.
     cause_in: str
+    # The lines of each part.
     parts: dict[str, list[str]]
+    # Why a part or the journals are missing.
     unread: dict[str, str]
+    # The S3 URI at which the machine was asked to store its journals.
     journals: str
 
 
 class RecentIncidents(TypedDict, total=False):
     # At most the newest 1,000.
     incidents: list[IncidentReport]
+    # How many machines' histories were left out, or could not be read.
     histories_not_read: int
     # Only a request with `since` gets these. They also count the incidents of observed groups.
     totals: Totals
@@ -73,15 +80,21 @@ class RecentIncidents(TypedDict, total=False):
 
 class Report(RecentIncidents):
     cluster: str
+    # The dead machines that Regrow still works on.
     open_cases: list[CaseReport]
+    # The machines that Regrow lets join.
     joining: list[JoinReport]
     # What Regrow would have done in groups that it only observes.
     observed: list[ObservationReport]
-    # Only the report about the cluster has these. `renewals` is None if the table was not read.
+    # Only without a machine: the machines that have ended lately.
     ended: NotRequired[list[EndedMachine]]
+    # Only without a machine: the latest renewal of each group. None if the table was not read.
     renewals: NotRequired[list[RenewalReport] | None]
-    # Only the report about one machine has these.
+    # Only with a machine: its instance id.
     machine: NotRequired[str]
+    # Only with a machine: its latest entries, the oldest first.
     history: NotRequired[list[Entry]]
+    # Only with a machine: Regrow has a record of it.
     has_record: NotRequired[bool]
+    # Only with `--evidence` or `--html`.
     evidence: NotRequired[list[SavedEvidence]]

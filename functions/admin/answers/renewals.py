@@ -4,15 +4,19 @@ from typing import Literal, NotRequired, TypedDict
 
 
 class OutdatedFields(TypedDict):
-    # None if that is not known. `outdated_reason` then says why.
+    # Stable. Whether a renewal would replace the machine. None if that is not known, as when Regrow
+    # cannot read the launch template.
     outdated: bool | None
+    # What is outdated.
     outdated_by: str | None
+    # Why it is outdated, or why that is not known.
     outdated_reason: str | None
 
 
 class RenewalReport(TypedDict):
     group: str
     stage: str
+    # It has not ended yet.
     open: bool
     reason: str
     # It is open, but an obstacle such as a PDB keeps it from advancing. `reason` names that.
@@ -20,10 +24,13 @@ class RenewalReport(TypedDict):
     # It has stopped at machines with local volumes. `details` has the remedy.
     refused: bool
     details: list[str]
+    # The operator has asked for it.
     by_command: bool
     since: str
     changed_at: str
+    # How many machines it replaces.
     total: int
+    # How many of them are not replaced yet.
     remaining: int
     # It has ended, but a drain still runs or Regrow's taints are left.
     cleaning_up: bool
@@ -31,7 +38,9 @@ class RenewalReport(TypedDict):
 
 class MachineToRenew(OutdatedFields):
     machine: str
+    # It is a worker that is protected from scale-in.
     protected: bool
+    # A sentence about its pods that no other Node could run.
     without_place: str | None
 
 
@@ -51,9 +60,12 @@ class SkippedGroup(TypedDict):
 
 
 class RenewAnswer(TypedDict):
+    # A dry run has this in place of `did`.
     would: NotRequired[Literal["renew"]]
     did: NotRequired[Literal["renew"]]
+    # The request was to stop.
     stop: bool
     renewals: list[RenewalReport]
     groups: list[GroupToRenew]
+    # The groups that Regrow must leave out.
     skipped: NotRequired[list[SkippedGroup]]

@@ -64,24 +64,29 @@ class Entry(TypedDict, total=False):
     """An entry of a history. It has `at`, and the fields of one of these shapes."""
 
     at: str
-    # A pass. If it only went on without a failed step, it has no verdict and begins no incident.
+    # Why a pass ran. If it only went on without a failed step, it has no verdict and begins no
+    # incident.
     because: str
     verdict: str
     reason: str
+    # The steps that the pass has taken.
     steps: list[DoneStep]
     # The cause that the pass saw, such as `scale-in`, and the Ready pods that the machine lost.
     cause_code: str
     lost_pods: list[LostPod]
-    # What the pass waited for at its end, in which step, and what ends its refusal.
+    # What the pass waited for at its end.
     then: str
+    # The step in which it waited.
     waits_in: str
     found_drain: bool
     """Pods had been evicted from the Node before this pass, by Regrow or by another tool."""
     # No pod that the drain waits for was left.
     is_drained: bool
+    # What ends its refusal.
     lifted_by: str
-    # The call that ended the pass, and those that failed without ending it.
+    # The call that ended the pass.
     failure: FailedCall
+    # Stable. The calls that failed without ending the pass.
     failed_steps: list[FailedCall]
     # An observation is like a pass without steps. `then` says what Regrow would have done.
     only_observed: bool

@@ -34,10 +34,13 @@ from regrow.deploy.secret_readers import exposures
 
 @dataclass
 class Entry:
-    """One entry of `regrow diff`, with its released JSON fields. `stack` may name another thing."""
+    """One entry of `regrow diff`."""
 
+    # The name of a stack, or of another thing.
     stack: str
+    # `create`, `update`, `delete` or `keep`.
     action: str = "keep"
+    # Stable. A line for each difference.
     changes: list[str] = field(default_factory=list)
 
 

@@ -21,7 +21,7 @@ POD_ROLES = 99
 """The position of Regrow's own manifest for `pod_roles`."""
 NEW_ONLY = "new_clusters_only"
 _SOURCE_FIELDS = ("path", "url", "sha256", "text")
-_NETWORK_FIELDS = ("name", "cidr", *_SOURCE_FIELDS)
+POD_NETWORK_FIELDS = ("name", "cidr", *_SOURCE_FIELDS)
 
 
 @dataclass(frozen=True)
@@ -70,7 +70,7 @@ def field_at(position: int) -> str:
 
 def read_pod_network(given: object, folder: Path, wrong: list[str]) -> PodNetwork | None:
     """Add each mistake to `wrong`. A relative path begins at `folder`."""
-    texts = _texts("pod_network", given, _NETWORK_FIELDS, wrong)
+    texts = _texts("pod_network", given, POD_NETWORK_FIELDS, wrong)
     if texts is None:
         return None
     name = texts.get("name", "")

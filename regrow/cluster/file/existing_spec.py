@@ -75,12 +75,12 @@ SET_BY_FIELDS = {
     **dict.fromkeys((JOIN_SERVER, API_CA, EKS_CLUSTER), "the cluster itself"),
 }
 ONLY_IF_CREATED = (*OF_RESTORES, rows.FREQUENT_SNAPSHOT.name, rows.SAVE_JOURNALS.name)
-_FIELDS = ("name", EXISTING, "api", "remove_hooks", "kms_key", "back_up_authorities", READERS_FIELD)
-_SECTIONS = ("tell", "network", "workers", "control_planes", "settings", "limits", "account")
+FIELDS = ("name", EXISTING, "api", "remove_hooks", "kms_key", "back_up_authorities", READERS_FIELD)
+SECTIONS = ("tell", "network", "workers", "control_planes", "settings", "limits", "account")
 _ADDRESS = re.compile(r"(\[[0-9a-fA-F:]+]|[A-Za-z0-9][A-Za-z0-9.-]*)(:[0-9]{1,5})?")
 # Auto Scaling API reference, PutLifecycleHook.
 _HOOK = re.compile(r"[A-Za-z0-9_/-]{1,255}")
-_NETWORK = {"subnets": "subnet", "security_groups": "sg"}
+NETWORK_FIELDS = {"subnets": "subnet", "security_groups": "sg"}
 
 
 @dataclass(frozen=True)
@@ -202,7 +202,7 @@ class _ExistingReader(Reader):
         for name in table.keys() - valid:
             if similar := get_close_matches(name.lower(), valid, n=1, cutoff=0.8):
                 self.report((*path, name), f"is not a known field; did you mean {similar[0]}?")
-            elif path and name in _FIELDS:
+            elif path and name in FIELDS:
                 self.report((*path, name), "belongs above the first table")
             else:
                 cause = f"is not a known field; the valid fields are {', '.join(valid)}"
@@ -219,12 +219,12 @@ class _ExistingReader(Reader):
                 value = quoted(content[EXISTING])
                 cause = f"{EXISTING} is {value}; it must be true, without quotation marks"
             raise DeploymentError(_listed([(self.line((EXISTING,)), cause)]))
-        content = self.known_fields((), content, (*_FIELDS, *_SECTIONS))
+        content = self.known_fields((), content, (*FIELDS, *SECTIONS))
         name = ""
         with self.at("name"):
             name = name_in(content)
         tables = {}
-        for section in _SECTIONS:
+        for section in SECTIONS:
             with self.at(section):
                 tables[section] = self.optional_table(content, section)
         control_planes = self.group(
@@ -262,11 +262,11 @@ class _ExistingReader(Reader):
         return address
 
     def network(self, given: Table) -> Network | None:
-        table = self.known_fields(("network",), given, _NETWORK)
+        table = self.known_fields(("network",), given, NETWORK_FIELDS)
         if table == {"subnets": OUTSIDE_VPC}:
             return Network()
         ids = []
-        for name, prefix in _NETWORK.items() if table else ():
+        for name, prefix in NETWORK_FIELDS.items() if table else ():
             listed = as_list(table.get(name))
             form = re.compile(f"{prefix}-[0-9a-f]{{8,17}}")
             if name not in table:
@@ -279,7 +279,7 @@ class _ExistingReader(Reader):
                 alone = f', or "{OUTSIDE_VPC}" without security_groups' * (name == "subnets")
                 wanted = f'a list of ids such as ["{prefix}-0123abcd"]{alone}'
                 self.refuse_value(("network", name), table[name], wanted)
-        return Network(*ids) if len(ids) == len(_NETWORK) else None
+        return Network(*ids) if len(ids) == len(NETWORK_FIELDS) else None
 
     def hook_names(self, given: object) -> tuple[str, ...]:
         names = as_list(given)

@@ -48,7 +48,8 @@ FUNCTIONS = (
     # The next sweep starts after 60 s, so this one must end before.
     Function("sweep", timeout_s=55, memory_mib=1024, in_vpc=True, is_scheduled=True),
     Function("drill", timeout_s=30, memory_mib=1024, in_vpc=True),
-    Function("read", timeout_s=30, memory_mib=1024, in_vpc=True),
+    # With 1,769 MiB, Lambda gives a whole CPU. `status` needs that in a storm of a large cluster.
+    Function("read", timeout_s=30, memory_mib=1769, in_vpc=True),
     # The join record blocks a second call for 25 s, so this call must end before.
     Function("mint", timeout_s=20, memory_mib=1024, in_vpc=True),
     Function("approve", timeout_s=20, memory_mib=1024, in_vpc=True),
