@@ -95,7 +95,7 @@ def test_the_demo_heals_beside_the_users_login_and_keeps_its_cluster_until_down(
 
     for said in ("Real:", "Simulated:", "all 20 pods run again", "its last pod has left", "Healed"):
         assert said in story
-    assert re.search(r"shop/cache +data lost .*shop/billing +down until replaced", story, re.DOTALL)
+    assert re.search(r"shop/cache +data lost.*shop/billing +down until replaced", story, re.DOTALL)
     died, drained = json.loads((RECORDS / "demo.json").read_text())["scenes"]
     assert drained["machine"] in (RECORDS / "demo.html").read_text()
     group = int(user.place.pid.read_text())
