@@ -22,6 +22,7 @@ ONLY_READ = {
     "machines",
     "explain",
     "history",
+    "risks",
     "etcd",
     "snapshots",
     "runbook",
