@@ -148,7 +148,7 @@ class ClusterFile:
         cluster, previous = self.cluster, self.cluster.previous
         yield from _comment(
             "`regrow install FILE` shows a plan and applies this file. `regrow diff FILE` finds "
-            "drift. `regrow runbook docs/existing-file.md` shows every field."
+            "drift. `regrow runbook docs/reference/files.md` shows every field."
         )
         if self.is_of_written_files:
             yield from _comment(

@@ -383,6 +383,7 @@ benchmark fails if it exceeds {MARKS_LIMIT_USD} USD.
 
 The sums leave out the cluster itself, and these:
 
+- Created and protected clusters have a second key for their CAs, which the table leaves out.
 - KMS rotates a key each year. The first two rotations each add the key's price again.
 - The dashboard of full monitoring costs {dashboard_usd:.2f} USD if your account has more than \
 three.

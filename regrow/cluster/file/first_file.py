@@ -20,7 +20,7 @@ METRICS_URL = (
 METRICS_SHA256 = "1cec29a5267809306a2c6ec74a3e449abbb705b4a8beed0c8a1963910f72c79b"
 _FILE = """\
 # `regrow create {name}.toml` makes this cluster, and later applies your changes.
-# `regrow runbook infra/cluster/example.toml` shows every field.
+# `regrow runbook docs/reference/files.md` shows every field.
 # That command also shows the pages of the manual, such as docs/workloads.md.
 
 name = "{name}"
