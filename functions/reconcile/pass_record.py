@@ -193,19 +193,6 @@ def _log_pass(
         ports.log.count("quarantined")
 
 
-def _is_new_wait(
-    request: ReconcileRequest, outcome: PassResult, ports: Ports, now: datetime
-) -> bool:
-    """Return whether the history does not have the current wait or failure yet.
-
-    Examples are a disruption budget, a volume or a call that fails. An old entry does not count.
-    """
-    if not _waits_or_fails(outcome):
-        return False
-    key = _key_of_wait(request, outcome)
-    return ports.store.flag_set_at(key, now=now) is None
-
-
 def _is_drained(decision: Decision) -> bool:
     facts, pods = decision.facts, decision.facts.pods
     is_leaving = decision.verdict.kind is VerdictKind.LEAVING and not facts.is_stopping
@@ -239,12 +226,17 @@ def _fails_unseen(decision: Decision, outcome: PassResult) -> bool:
     return bool(outcome.failed_steps) and decision.verdict.kind is VerdictKind.HEALTHY
 
 
-def _key_of_wait(request: ReconcileRequest, outcome: PassResult) -> str:
+def _key_of_wait(request: ReconcileRequest, decision: Decision, outcome: PassResult) -> str | None:
     """Return the key of the flag which says that the history has this wait of this machine.
 
-    The key contains a hash of the reason. So a wait with another reason is a new one.
+    Examples are a disruption budget, a call that fails, or a pause. The key contains a hash of the
+    reason. So a wait with another reason is a new one.
     """
     wait = outcome.reason if outcome.is_waiting or outcome.failed else ""
+    if decision.refusal and not decision.refusal.is_transient:
+        wait = decision.verdict.reason + outcome.reason
+    elif not _waits_or_fails(outcome):
+        return None
     failures = "".join(
         str(one.to_entry()) for one in (outcome.failure, *outcome.failed_steps) if one
     )
@@ -264,7 +256,8 @@ def _record(
 
     Send an alert about a refusal, and return whether it was sent now.
 
-    A wait or a failure with the same reason is stored only once in _WAIT_WRITTEN_EVERY. This also
+    A wait, a failure or a lasting refusal with the same reason is stored only once in
+    _WAIT_WRITTEN_EVERY, because each sweep reads the history of a machine in trouble. This also
     sends the alerts about conflicting data and about calls that keep failing. If the table fails,
     the error is raised.
     """
@@ -287,15 +280,18 @@ def _record(
         # `regrow status` reads with other permissions, so only the history tells it about this.
         outcome = replace(outcome, waits_in=outcome.waits_in or READING)
     has_acted = outcome.completed or removed_pods(outcome.removed)
-    is_worth_storing = has_acted or refusal or _is_new_wait(request, outcome, ports, now)
-    if not (is_worth_storing or _ends_drain_without_step(decision, ports, now)):
-        return False
-    _write_history(request, decision, outcome, ports, now=now)
-    if _fails_unseen(decision, outcome):
-        ports.store.write_history(FAILURE_HINTS, now, {"machine": request.instance})
-    if _waits_or_fails(outcome):
-        wait_key = _key_of_wait(request, outcome)
-        ports.store.set_flag(wait_key, now=now, within=_WAIT_WRITTEN_EVERY)
+    wait_key = _key_of_wait(request, decision, outcome)
+    if (
+        has_acted
+        or (refusal and refusal.is_transient)
+        or (wait_key and ports.store.flag_set_at(wait_key, now=now) is None)
+        or _ends_drain_without_step(decision, ports, now)
+    ):
+        _write_history(request, decision, outcome, ports, now=now)
+        if _fails_unseen(decision, outcome):
+            ports.store.write_history(FAILURE_HINTS, now, {"machine": request.instance})
+        if wait_key:
+            ports.store.set_flag(wait_key, now=now, within=_WAIT_WRITTEN_EVERY)
     if refusal is None or not refusal.needs_alert:
         return False
     message = refusal.alert(request.instance, verdict)
