@@ -58,6 +58,7 @@ from functions.settings import Settings
 
 _WAIT_WRITTEN_EVERY = timedelta(hours=1)
 _DRAIN_REMEMBERED = timedelta(days=1)
+_SEEN_BY_SWEEP_S = 120
 # A case has two of these, so that one lost write does not hide it from the sweep.
 _LAST_STEPS = (
     AwaitReplacement, CloseCase, RemoveMarks, UnmarkPods, DeleteRepairRecord, RecordFailedLaunch,
@@ -340,12 +341,17 @@ def _write_history(
 
 
 def _lost_pods(decision: Decision, outcome: PassResult) -> list[LostPod]:
-    """Return the pods that the pass has removed, or that it finds lost when it begins a case."""
+    """Return the pods that the pass has removed, or finds lost when a case begins or is refused."""
     facts, lost = decision.facts, removed_pods(outcome.removed)
     if any(isinstance(done.step, OpenCase | Cordon) for done in outcome.completed):
         known = {pod["uid"] for pod in lost}
         others = (pod for pod in facts.known_pods if pod.uid not in known)
         lost += stopped_pods(others, facts.observed_at)
+    elif decision.refusal and decision.verdict.kind is VerdictKind.DEAD:
+        # A cloud controller may delete the Node and its pods before the next sweep.
+        at = facts.observed_at
+        died = removed_pods((pod, at) for pod in facts.known_pods)
+        lost = [pod for pod in died if at.timestamp() - pod["lost_at"] < _SEEN_BY_SWEEP_S]
     return lost
 
 
