@@ -89,11 +89,16 @@ def _seconds(*times: datetime | None) -> Iterator[float]:
 
 
 def _lost(pod: Pod, at: datetime) -> LostPod | None:
-    """Return None for a pod that belongs to its Node, or whose controller cannot exist."""
+    """Return None for a pod that belongs to its Node, or whose controller cannot exist.
+
+    A pod with a negative priority is left out too, because it exists to give way to others.
+    """
     workload = workload_of(pod)
     names = f"{workload.kind}{workload.name}{pod.owner}"
     is_possible = names.isascii() and names.isprintable() and len(names) < 2 * _LONGEST_NAME
-    if pod.is_daemonset or pod.is_static or not is_possible:
+    # The uid goes into a field selector, and a refused request stops the reads for all workloads.
+    is_possible &= set(pod.owner or "").isdisjoint(",=\\")
+    if pod.is_daemonset or pod.is_static or pod.priority < 0 or not is_possible:
         return None
     labels = (f"{key}={pod.labels[key]}" for key in _NAMING_LABELS if key in pod.labels)
     return {
