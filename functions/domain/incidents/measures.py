@@ -34,6 +34,8 @@ _LATE_S = 3 * 60
 _NO_POD_FOR_S = 90
 # A Job waits up to six minutes before its next pod (Kubernetes, "Pod backoff failure policy").
 _NO_JOB_POD_FOR_S = 10 * 60
+# An operator may have lost its own pod with the same machine.
+_NO_OPERATOR_POD_FOR_S = 10 * 60
 # A controller retries at least every 1,000 s, and its events may be held back for five minutes.
 _REFUSAL_VALID_S = 25 * 60
 _SAME_LOSS_S = 60
@@ -158,7 +160,8 @@ def advance(
     if measure.workload.is_job:
         return _advance_job(measure, pods, recent, at)
     periods = _ready_periods(pods, (*measure.losses, *lost), now)
-    is_young = at - max(measure.until, measure.last_loss) < _NO_POD_FOR_S
+    age_s = at - max(measure.until, measure.last_loss)
+    is_young = age_s < _NO_POD_FOR_S
     if is_young and not measure.wanted and not any(_ends(periods, one) for one in measure.losses):
         # Kubernetes may not have noticed yet that the machine is dead.
         return measure
@@ -167,11 +170,15 @@ def advance(
         return counted
     if reason := _why_short(pods, recent, at):
         return replace(counted, reason=excerpt(reason, _LONGEST_REASON))
-    if is_young:
+    if age_s < _new_pod_within_s(measure):
         return replace(measure, reason="")
     # Nothing shows when it stopped wanting pods, so the time since the last reading does not count.
     unknown = replace(counted, until=measure.until, gaps=measure.gaps)
     return _ended(replace(unknown, is_exact=counted.ready > 0), Ending.SCALED_DOWN)
+
+
+def _new_pod_within_s(measure: Measure) -> int:
+    return _NO_POD_FOR_S if measure.workload.is_replicated else _NO_OPERATOR_POD_FOR_S
 
 
 def needs_events(advanced: Measure) -> bool:
@@ -183,7 +190,7 @@ def needs_events(advanced: Measure) -> bool:
 def is_overdue(measure: Measure, now: datetime) -> bool:
     """Return whether several sweeps have had no time for the workload."""
     is_waiting = measure.ending is None and not measure.workload.is_job
-    return is_waiting and now.timestamp() - measure.until > _LATE_S
+    return is_waiting and now.timestamp() - measure.until > 2 * _new_pod_within_s(measure)
 
 
 def unmeasured(measure: Measure) -> Measure:
