@@ -8,14 +8,14 @@ from datetime import datetime
 from functions.admin.answers.machine import ShortWorkload, WorkloadFields
 from functions.domain.alerts.messages import Finding
 from functions.domain.incidents.measures import is_overdue
-from functions.domain.incidents.shortages import Shortage, shortages
+from functions.domain.incidents.shortages import Shortage, down_finding, shortages
 from functions.domain.machine.facts import Unknown, read_or_unknown
 from functions.domain.objects.resources import InstanceId
 from functions.domain.policy.policy import Policy
 from functions.reconcile.cluster_snapshot import ClusterSnapshot
 from functions.reconcile.hosts import LARGE
 from functions.reconcile.ports import Ports
-from functions.sweep.incident_check import workload_finding
+from functions.sweep.incident_check import unless_scaled_to_zero
 from functions.sweep.observe_incidents import (
     OF_COMMAND,
     ONLY_STORED,
@@ -57,8 +57,9 @@ def read_short_workloads(
     found = read_or_unknown(lambda: survey(troubled, ports, budget, lambda: now, first=machine))
     if isinstance(found, Unknown):
         return ShortWorkloads()
+    found = unless_scaled_to_zero(found, cluster)
     short = shortages(found.records)
-    finding = workload_finding(cluster, short, now)
+    finding = down_finding(short, now)
     unread = found.failure.reason if found.failure else None
     if not unread and not machine:
         known = {record.instance for record in found.records} | found.read

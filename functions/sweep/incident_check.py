@@ -8,11 +8,12 @@ from __future__ import annotations
 
 import traceback
 from collections.abc import Callable
+from dataclasses import replace
 from datetime import datetime, timedelta
 
-from functions.domain.alerts.messages import Finding
+from functions.domain.incidents.measures import scaled_down
 from functions.domain.incidents.records import IncidentRecord, with_impacts
-from functions.domain.incidents.shortages import Shortage, down_finding, shortages
+from functions.domain.incidents.shortages import down_finding, shortages
 from functions.domain.objects.resources import InstanceId, Role
 from functions.domain.policy.policy import Policy
 from functions.errors import ConfigurationError, RetryableError
@@ -56,25 +57,33 @@ def _check(
     clock: Callable[[], datetime],
     now: datetime,
 ) -> None:
-    found = survey(troubled_machines(cluster, policy), ports, _BUDGET, clock)
+    found = unless_scaled_to_zero(
+        survey(troubled_machines(cluster, policy), ports, _BUDGET, clock), cluster
+    )
     if found.failure or found.machines_not_read:
         reason = found.failure.reason if found.failure else "too many machines are in trouble"
         ports.log.info("incidents_unread", reason=reason, machines=found.machines_not_read)
     # After a failed read, the last reading counts. So the pager's incident stays open.
-    finding = workload_finding(cluster, shortages(found.records), clock())
+    finding = down_finding(shortages(found.records), clock())
     if finding and clock() - now <= _WRITES_BEGIN_WITHIN:
         notify_of(ports, finding, now=now)
     if clock() - now <= _WRITES_BEGIN_WITHIN:
         _store(found, ports, now)
 
 
-def workload_finding(
-    cluster: ClusterSnapshot, short: list[Shortage], now: datetime
-) -> Finding | None:
-    """Return the alert, unless the operator has scaled the whole cluster to zero."""
-    wants_workers = any(one.desired for one in cluster.groups if one.role is Role.WORKER)
-    has_workers = any(not node.control_plane for node in cluster.workers.staying)
-    return down_finding(short, now) if wants_workers or has_workers else None
+def unless_scaled_to_zero(found: Survey, cluster: ClusterSnapshot) -> Survey:
+    """End what workers have left short, if the operator has scaled all of them to zero.
+
+    A measure that went on would page as soon as the operator scales up again.
+    """
+    groups = {one.name: one.desired for one in cluster.groups if one.role is Role.WORKER}
+    if any(groups.values()) or any(not node.control_plane for node in cluster.workers.staying):
+        return found
+    records = (
+        replace(one, measures=tuple(map(scaled_down, one.measures))) if one.group in groups else one
+        for one in found.records
+    )
+    return replace(found, records=tuple(records))
 
 
 def _store(found: Survey, ports: Ports, now: datetime) -> None:

@@ -197,6 +197,11 @@ def unmeasured(measure: Measure) -> Measure:
     return _ended(replace(measure, is_exact=False), Ending.NOT_MEASURED)
 
 
+def scaled_down(measure: Measure) -> Measure:
+    """End the measure of a short workload, because the operator has taken its machines away."""
+    return _ended(measure, Ending.SCALED_DOWN) if measure.is_short else measure
+
+
 def expired(measure: Measure, now: datetime) -> Measure:
     """End a measure that has lasted too long, or whose pods were never read in time."""
     age_s = now.timestamp() - measure.last_loss
