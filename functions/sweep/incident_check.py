@@ -86,6 +86,11 @@ def unless_scaled_to_zero(found: Survey, cluster: ClusterSnapshot) -> Survey:
     return replace(found, records=tuple(records))
 
 
+def was_workload_down(ports: Ports, now: datetime) -> bool:
+    """Return whether the stored records call for the alert, however old their last reading is."""
+    return down_finding(shortages(ports.store.open_incidents().records), now) is not None
+
+
 def _store(found: Survey, ports: Ports, now: datetime) -> None:
     """Store what has changed. The first failure ends this, and the next sweep repeats the rest."""
     store, ends_at = ports.store, ports.timer() + _WRITES_WITHIN_S

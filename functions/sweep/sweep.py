@@ -60,7 +60,7 @@ from functions.sweep.findings import (
 from functions.sweep.group_checks import check_group, known_groups
 from functions.sweep.group_setup import groups_to_check
 from functions.sweep.image_check import check_images
-from functions.sweep.incident_check import check_incidents
+from functions.sweep.incident_check import check_incidents, was_workload_down
 from functions.sweep.metrics import publish_metrics
 from functions.sweep.restore_check import check_restore
 from functions.sweep.snapshot_check import check_frequent_snapshots, check_snapshot
@@ -245,6 +245,9 @@ def _update_pager(
     def may_last(incident: Incident) -> bool:
         if "no-ready-worker" in incident.alerts:
             return any(worker_findings(cluster, settings))
+        if "workload-down" in incident.alerts:
+            # A slow sweep measures no workload.
+            return was_workload_down(ports, now)
         if "volumes-attached" in incident.alerts:
             # A paused pass, or one whose reads fail, does not see the volumes.
             cleaning = (case for one, case in cluster.cases.items() if one in cluster.nodes)
