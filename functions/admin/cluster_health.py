@@ -15,6 +15,7 @@ from functions.admin.answers.history import CaseReport
 from functions.admin.answers.machine import AlertReport, MachineSummary, ShortWorkload
 from functions.admin.answers.overview import OverviewReport
 from functions.domain.etcd.quorum import quorum_size
+from functions.domain.incidents.shortages import ALERT_AFTER, WORKLOAD_DOWN
 
 FINE = frozenset({"healthy", "standby", "unmanaged"})
 """Verdicts that need no action."""
@@ -28,8 +29,9 @@ _NO_WAIT_ENDS = (
     "upkeep-failed",
     "renewal-refused",
     "probe-blocked",
+    WORKLOAD_DOWN,
 )
-"""An upgrade renews certificates, and neither local volumes nor blocked probes must delay it."""
+"""An upgrade renews certificates. Local volumes, blocked probes and workloads must not delay it."""
 
 
 class State(IntEnum):
@@ -123,7 +125,10 @@ def health_of(overview: OverviewReport) -> Health:
     ):
         state = State.IN_TROUBLE
     passing_alerts = [one for one in alerts if one["alert"] not in _NO_WAIT_ENDS]
-    is_unwell = trouble or unread or count or down or has_leak
+    # After its alert, a workload needs a person.
+    down_for = (now - datetime.fromisoformat(at) for one in down if (at := one["down_since"]))
+    may_start = any(took < ALERT_AFTER for took in down_for)
+    is_unwell = trouble or unread or count or may_start or has_leak
     is_settled = not (is_unwell or machines or passing_alerts)
     problems = [*trouble, *unread]
     return Health(state, is_settled, problems, alerts, machines, control_planes, nodes, count, down)

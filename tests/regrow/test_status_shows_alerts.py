@@ -433,8 +433,8 @@ def test_status_and_explain_show_an_alert_while_its_cause_lasts(name, capsys):
         overview = explained(world)
         assert name in names(overview)
         assert health_of(overview).state == scenario.exit_code
-        # Only the operator can end a refusal, so `status --wait` does not wait for that.
-        assert health_of(overview).is_settled == (name == "renewal-refused")
+        # Only the operator can end these, so `status --wait` does not wait for that.
+        assert health_of(overview).is_settled == (name in ("renewal-refused", "workload-down"))
     words = scenario.words or subjects_sent(world, name)[0]
     assert words in printed(capsys, status_text.status(overview, region="here", installed=True))
     report = explained(world, machine=scenario.machine)
