@@ -80,7 +80,7 @@ def recent_incidents(
     merged = unrecorded | {
         key: _with_end(one, unrecorded.get(key)) for key, one in recorded.items()
     }
-    records = [one for one in merged.values() if one.ended_at is None or one.ended_at >= start]
+    records = [one for one in merged.values() if _lasts_until(one, start)]
     records.sort(key=lambda record: record.began_at, reverse=True)
     # The report lists observations anyway.
     listed = [record for record in records if not record.only_observed][:_LATEST]
@@ -93,6 +93,12 @@ def recent_incidents(
             complete_since = max(filter(None, (complete_since, cut_at, now - RECORDS_KEPT)))
         answer["totals"] = totals(records, since=since, now=now, complete_since=complete_since)
     return answer
+
+
+def _lasts_until(record: IncidentRecord, start: datetime) -> bool:
+    """A workload may be short for long after its machine has been replaced."""
+    is_felt = any(one.until >= start.timestamp() for one in record.impacts)
+    return is_felt or record.ended_at is None or record.ended_at >= start
 
 
 def _with_end(record: IncidentRecord, from_history: IncidentRecord | None) -> IncidentRecord:

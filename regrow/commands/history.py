@@ -157,7 +157,8 @@ def _minutes_of(since: str) -> int:
 def _since(start: datetime | None, report: Report) -> Report:
     """Return the report without what ended before `start`. Problems that still last stay in it.
 
-    If `start` is None, the report stays whole. Open cases and joins always stay.
+    If `start` is None, the report stays whole. Open cases and joins always stay, and the function
+    has already chosen the incidents.
     """
     if start is None:
         return report
@@ -174,7 +175,6 @@ def _since(start: datetime | None, report: Report) -> Report:
         "history": "at",
         "evidence": "at",
         "ended": "ended_at",
-        "incidents": "ended_at",
         "observed": "until",
     }
     for part, end_field in end_fields.items():
