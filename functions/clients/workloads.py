@@ -83,9 +83,12 @@ def toleration(raw: dict[str, Any]) -> Toleration:
 
 def volumes(api: KubernetesApi) -> tuple[Volume, ...]:
     """Return the bound PersistentVolumes with a node affinity. A 403 raises ConfigurationError."""
-    listed = api.list("list PersistentVolumes", "CoreV1Api", "list_persistent_volume")
+    return tuple(filter(None, map(volume_of, list_volumes(api))))
+
+
+def list_volumes(api: KubernetesApi) -> Iterator[dict[str, Any]]:
     try:
-        return tuple(filter(None, map(_volume, listed)))
+        yield from api.list("list PersistentVolumes", "CoreV1Api", "list_persistent_volume")
     except ApiError as error:
         if error.code == 403:
             raise ConfigurationError(str(error), kind=error.kind) from error
@@ -103,7 +106,7 @@ def may_list_volumes(api: KubernetesApi) -> bool:
     return True
 
 
-def _volume(raw: dict[str, Any]) -> Volume | None:
+def volume_of(raw: dict[str, Any]) -> Volume | None:
     claim, affinity = raw["spec"].get("claimRef"), raw["spec"].get("nodeAffinity", {})
     if not claim or "required" not in affinity or raw.get("status", {}).get("phase") != "Bound":
         return None

@@ -38,6 +38,7 @@ Topic = Literal[
     "resource-claims",
     "other-scheduler",
     "host-path",
+    "volume-place",
     "negative-priority",
     "preemption",
 ]
@@ -87,7 +88,7 @@ class JudgedNode(TypedDict):
 
 
 class EtcdQuorum(TypedDict):
-    """etcd's members, counted by their static pods."""
+    """etcd's members, counted by their static pods, or else by the labels of their Nodes."""
 
     members: int
     ready: int

@@ -12,7 +12,7 @@ from functions.domain.disruption.placement import takes_room
 from functions.domain.disruption.volumes import holders
 from functions.domain.disruption.workloads import Workloads
 from functions.domain.etcd.quorum import quorum_size
-from functions.domain.objects.resources import InstanceId, Node, Pod
+from functions.domain.objects.resources import ETCD_LABEL, InstanceId, Node, Pod
 from functions.domain.objects.workload import Workload, workload_of
 from regrow.risks.answer import Cause, Effect
 from regrow.risks.facts import Facts
@@ -73,6 +73,11 @@ class Losses:
         for pod in (one for one in facts.pods if one.is_static and one.namespace == ETCD.namespace):
             if name := _STATIC.get(pod.labels.get("component") or pod.labels.get("k8s-app", "")):
                 self.static[name][pod.node_name] = pod.ready and pod.node_name in self._ready
+        # k3s runs both in its own process, so only the labels of the Nodes show them.
+        members = {node.name: node.ready for node in facts.nodes if ETCD_LABEL in node.labels}
+        servers = {node.name: node.ready for node in facts.nodes if node.control_plane}
+        self.static.setdefault(ETCD, members)
+        self.static.setdefault(_API_SERVER, servers)
 
     def of_zones(self) -> list[Loss]:
         nodes: defaultdict[str, list[Node]] = defaultdict(list)
@@ -85,11 +90,13 @@ class Losses:
         """Yield an outcome for each workload that would notice the loss."""
         names = {node.name for node in loss.nodes}
         yield from self._of_control_plane(names)
+        nodes = loss.nodes
         if loss.zone and self._has_all_workers(names):
             yield Outcome(None, "down", "one-zone", loses_all=True)
-            return
+            # That says it for all pods, but not for their data.
+            nodes = ()
         lost: defaultdict[Workload, list[Pod]] = defaultdict(list)
-        for node in loss.nodes:
+        for node in nodes:
             for pod in self._cluster.room.pods[node.name]:
                 if workload := self._workloads.get(pod.uid):
                     lost[workload].append(pod)
@@ -108,7 +115,8 @@ class Losses:
             yield Outcome(workload, "data-lost", "local-volume", pods_now, claims=tuple(own))
 
     def _has_all_workers(self, names: Set[str]) -> bool:
-        workers = {node.name for node in self._facts.nodes if node.ready and not node.is_server}
+        ready = (node for node in self._facts.nodes if node.ready)
+        workers = {node.name for node in ready if not (node.is_server and node.taints)}
         return bool(workers) and workers <= names
 
     def _of_control_plane(self, names: Set[str]) -> Iterator[Outcome]:
@@ -158,7 +166,7 @@ class Losses:
             return None
         loses_all = sum(pod.serves for pod in lost) == serving
         outcome = partial(Outcome, workload, pods=pods, loses_all=loses_all)
-        if lost[0].owner is None:
+        if any(pod.owner is None for pod in lost):
             return outcome("gone", "no-controller")
         counts = [len(one.pods.get(workload, ())) for one in stuck]
         least, most = min(counts), max(counts)
@@ -175,7 +183,7 @@ class Losses:
             pending = (0 if may_preempt else least, most)
             lack = partial(attempt.lack, without_node)
             return outcome(effect, cause, pending=pending, lack=lack, may_preempt=may_preempt)
-        if workload.is_job:
+        if workload.is_job or all(pod.may_finish for pod in lost):
             return outcome("job-restarted", "job")
         if loses_all:
             return outcome("interrupted", "one-replica" if serving == 1 else "together")

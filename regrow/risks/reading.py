@@ -6,7 +6,7 @@ It lists Nodes, PersistentVolumes, PDBs and pods once. It asks EC2 only for zone
 from __future__ import annotations
 
 from collections import defaultdict
-from collections.abc import Collection, Iterable, Iterator, Mapping
+from collections.abc import Collection, Iterable, Iterator, Mapping, Set
 from dataclasses import replace
 from typing import Any
 
@@ -15,6 +15,7 @@ from functions.clients.evictions import list_budgets, needs_all_pods
 from functions.clients.kubernetes import pod_of
 from functions.clients.kubernetes_api import ApiError, KubernetesApi, node_of
 from functions.clients.pod_needs import requirements_of
+from functions.domain.disruption.volumes import Volume
 from functions.domain.machine.node_matching import match_nodes
 from functions.domain.objects.node_selectors import Requirement
 from functions.domain.objects.pod_needs import AntiAffinity
@@ -33,6 +34,8 @@ _Raw = dict[str, Any]
 _RUNNING = "status.phase!=Succeeded,status.phase!=Failed"
 # Larger pages are parsed more slowly, because they do not fit into the CPU's cache.
 NODES_A_PAGE, PODS_A_PAGE = 100, 200
+# Nodes in all zones can mount these.
+_FILE_SYSTEMS = ("efs.csi.aws.com", "nfs.csi.k8s.io", "s3.csi.aws.com")
 _NO_POD = (Requirement("", "In"),)
 
 
@@ -53,9 +56,9 @@ def read(api: KubernetesApi, account: Account | None, name: str, say: Say) -> Fa
             zones = _zones_in_ec2(name, nodes, account) | zones
         except NotReadError as error:
             unread["zones"] = error.message
-    volumes, budgets = None, _Budgets(())
+    volumes, unplaced, budgets = None, set[str](), _Budgets(())
     try:
-        volumes = workloads.volumes(api)
+        volumes, unplaced = _volumes(api)
     except ConfigurationError as error:
         unread["volumes"] = str(error)
     try:
@@ -72,7 +75,7 @@ def read(api: KubernetesApi, account: Account | None, name: str, say: Say) -> Fa
         field_selector=_RUNNING,
     )
     facts = Facts(nodes, (), zones, volumes, unread=unread)
-    return _with_pods(facts, _counted(listed, "pods", say), budgets)
+    return _with_pods(facts, _counted(listed, "pods", say), budgets, unplaced)
 
 
 def _counted(objects: Iterable[_Raw], kind: str, say: Say) -> Iterator[_Raw]:
@@ -80,6 +83,22 @@ def _counted(objects: Iterable[_Raw], kind: str, say: Say) -> Iterator[_Raw]:
         if number % NODES_A_PAGE == 0:
             say(f"reading {kind}: {number:,} so far")
         yield raw
+
+
+def _volumes(api: KubernetesApi) -> tuple[tuple[Volume, ...], set[str]]:
+    """Return the volumes with a node affinity, and the claims of those that may lack one.
+
+    A PersistentVolume that was written by hand need not name the zone of its EBS volume.
+    """
+    volumes, unplaced = [], set()
+    for raw in workloads.list_volumes(api):
+        spec = raw["spec"]
+        is_shared = "nfs" in spec or spec.get("csi", {}).get("driver") in _FILE_SYSTEMS
+        if volume := workloads.volume_of(raw):
+            volumes.append(volume)
+        elif (claim := spec.get("claimRef")) and not is_shared:
+            unplaced.add(f"{claim.get('namespace')}/{claim.get('name')}")
+    return tuple(volumes), unplaced
 
 
 def _zone_of(node: Node) -> str:
@@ -134,7 +153,9 @@ class _Budgets:
         return Refusal("strict-pdb" if needs_all_pods(own[0]) else "closed-pdb", names)
 
 
-def _with_pods(facts: Facts, listed: Iterable[_Raw], budgets: _Budgets) -> Facts:
+def _with_pods(
+    facts: Facts, listed: Iterable[_Raw], budgets: _Budgets, unplaced: Set[str]
+) -> Facts:
     nodes = {node.name for node in facts.nodes}
     pods, spreads, affinities, refusals = [], {}, {}, {}
     unjudged: defaultdict[Topic, set[Workload]] = defaultdict(set)
@@ -153,6 +174,8 @@ def _with_pods(facts: Facts, listed: Iterable[_Raw], budgets: _Budgets) -> Facts
             refusals[pod.uid] = refusal
         for topic in _unjudged(pod, raw["spec"]):
             unjudged[topic].add(workload_of(pod))
+        if not unplaced.isdisjoint(pod.claims):
+            unjudged["volume-place"].add(workload_of(pod))
     return replace(
         facts,
         pods=tuple(pods),

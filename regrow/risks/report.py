@@ -36,7 +36,7 @@ _WHY: Mapping[Cause, str] = {
     "spread": "its topology spread constraint allows no other Node with room",
     "affinity": "no Node with room is near the pods that its affinity asks for",
     "volumes-unread": "it has a volume, and Regrow cannot read where that may go",
-    "job": "the work of its pod is lost, and that counts against its backoffLimit",
+    "job": "the work of its pod is lost, and that counts against a Job's backoffLimit",
 }
 _WHY_IN_ZONE: Mapping[Cause, str] = {
     "volume": "its volume is in this zone",
@@ -80,6 +80,7 @@ _NOT_JUDGED: Mapping[Topic, str] = {
     "resource-claims": "Resource claims",
     "other-scheduler": "The rules of another scheduler",
     "host-path": "Data in hostPath volumes",
+    "volume-place": "The zone and the data of volumes without a node affinity",
     "negative-priority": "Pods with a negative priority, which count as free room",
     "preemption": "Which pods of a lower priority are preempted for these",
 }

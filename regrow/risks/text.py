@@ -31,7 +31,7 @@ _COLOURS: Mapping[Effect, str] = {
     "gone": "red",
     "pending": "yellow",
 }
-_ALWAYS = "Replacements, autoscalers, quotas, and limits of attached volumes"
+_ALWAYS = "Replacements, autoscalers, quotas, limits of attached volumes, and applications' quorums"
 _MOST_ALIKE = 20
 """The terminal shows so many rows of one effect, so that the milder effects stay in sight."""
 _Row = TypeVar("_Row", Risk, DrainBlocker)

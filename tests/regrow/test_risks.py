@@ -379,3 +379,83 @@ def test_ec2_gives_the_zones_of_nodes_without_a_cloud_provider(account):
     elsewhere = account.run("risks", "--fail-on", "down", region="eu-west-1")
     assert elsewhere.exit_code == 3
     assert "EC2 knows no such machine in eu-west-1" in elsewhere.stdout
+
+
+def test_without_a_login_to_aws_it_still_judges_the_nodes(cluster, monkeypatch, tmp_path):
+    for name in ("ACCESS_KEY_ID", "SECRET_ACCESS_KEY", "REGION", "DEFAULT_REGION", "PROFILE"):
+        monkeypatch.delenv(f"AWS_{name}", raising=False)
+    for name in ("AWS_SHARED_CREDENTIALS_FILE", "AWS_CONFIG_FILE"):
+        monkeypatch.setenv(name, str(tmp_path / "none"))
+    monkeypatch.setenv("AWS_EC2_METADATA_DISABLED", "true")
+    cluster.has([pod("web", "a1")])
+    assert cluster.answer_of()["complete"]
+
+    del cluster.nodes[1]["metadata"]["labels"][ZONE]
+    cluster.nodes[1]["spec"]["providerID"] = "aws:////i-0123456789abcdef0"
+    for options, lacks in (((), "region"), (("--region", "eu-west-1"), "credentials")):
+        said = cluster.run("--fail-on", "down", *options, status=3).stdout
+        assert lacks in said
+        assert ("shop/web" in said, "could lose" in said) == (True, False)
+
+
+def test_the_only_zone_loses_the_data_of_its_local_volumes(cluster):
+    pods = [pod("cache", "a1", kind="StatefulSet", claim="data")]
+    cluster.has(pods, nodes="a1 a2", volumes=[volume("data", HOST, "a1")])
+    assert [row[1:3] for row in cluster.rows("--lose", "zones")] == [
+        ("shop/cache", "data lost"),
+        ("all", "down until replaced"),
+    ]
+
+
+@pytest.mark.parametrize("is_tainted", [False, True])
+def test_control_planes_without_a_taint_count_as_workers(cluster, is_tainted):
+    taints = [{"key": next(iter(SERVER)), "effect": "NoSchedule"}] * is_tainted
+    servers = [node(name, labels=SERVER, taints=taints) for name in ("a1", "b1", "c1")]
+    cluster.has(replicas("web", "a2 b1"), nodes=[*servers, node("a2")])
+    assert ("one-zone" in {one["cause"] for one in cluster.answer_of()["risks"]}) == is_tainted
+
+
+@pytest.mark.parametrize(
+    ("servers", "labels", "fatal"),
+    [
+        ("a1", SERVER, ["a1"]),
+        ("a1 b1", SERVER, []),
+        ("a1 b1", SERVER | {"node-role.kubernetes.io/etcd": "true"}, ["a1", "b1"]),
+    ],
+)
+def test_a_control_plane_without_static_pods_is_known_by_its_labels(
+    cluster, servers, labels, fatal
+):
+    cluster.has([], nodes=[*(node(one, labels=labels) for one in servers.split()), node("c1")])
+    assert [one["name"] for one in cluster.answer_of()["nodes"] if one["worst"]] == fatal
+
+
+def test_a_bare_pod_is_gone_even_if_it_controls_other_pods(cluster):
+    executors = replicas("driver", "a1 b1", kind="Job")
+    for one in executors:
+        one["metadata"]["ownerReferences"][0]["kind"] = "Pod"
+    cluster.has([*executors, pod("driver", "a1", kind="Pod")])
+    assert [row[:3] for row in cluster.rows()] == [("a1", "shop/driver", "gone for good")]
+
+
+@pytest.mark.parametrize(("policy", "effects"), [("Never", ["job-restarted"]), ("Always", [])])
+def test_an_operators_pod_that_runs_to_completion_loses_its_work(cluster, policy, effects):
+    cluster.has(replicas("etl", "a1 b1", kind="Workflow", restartPolicy=policy))
+    assert [one["effect"] for one in cluster.answer_of()["risks"]] == effects
+
+
+@pytest.mark.parametrize(
+    ("source", "is_named"),
+    [
+        ({"csi": {"driver": "ebs.csi.aws.com"}}, True),
+        ({"hostPath": {"path": "/data"}}, True),
+        ({"csi": {"driver": "efs.csi.aws.com"}}, False),
+        ({"nfs": {"server": "files"}}, False),
+    ],
+)
+def test_a_volume_that_does_not_say_where_it_is_is_not_judged(cluster, source, is_named):
+    loose = volume("data", ZONE, "a")
+    loose["spec"] = {"claimRef": loose["spec"]["claimRef"], **source}
+    cluster.has([pod("pg", "a1", claim="data"), pod("pg", "b1")], volumes=[loose])
+    named = [one["workloads"] for one in cluster.answer_of()["not_judged"] if one["workloads"]]
+    assert named == [["shop/pg"]] * is_named

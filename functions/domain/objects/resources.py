@@ -50,7 +50,7 @@ DRIFT = "ConfigurationDrift"
 NEEDS_CONFIRMATION = frozenset({NO_SANDBOX, DRIFT})
 CONTROL_PLANE_LABEL = "node-role.kubernetes.io/control-plane"
 # k3s and RKE2 give this label to their servers. Some of these only run etcd.
-_ETCD_LABEL = "node-role.kubernetes.io/etcd"
+ETCD_LABEL = "node-role.kubernetes.io/etcd"
 EXCLUDED_LABEL = "node.kubernetes.io/exclude-from-external-load-balancers"
 CORDONED_ANNOTATION = "regrow.dev/cordoned-at"
 DRAINING_ANNOTATION = "regrow.dev/draining-since"
@@ -589,7 +589,7 @@ class Node:
     @property
     def is_server(self) -> bool:
         """Return whether the Node is a control plane, or runs only etcd."""
-        return self.control_plane or _ETCD_LABEL in self.labels
+        return self.control_plane or ETCD_LABEL in self.labels
 
     @property
     def zone(self) -> str | None:
