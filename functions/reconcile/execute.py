@@ -94,6 +94,7 @@ from functions.reconcile.steps.alerts import WatchedAlerts
 from functions.reconcile.steps.results import Failed, MustWait, Unchanged
 from functions.settings import Settings
 
+_NEWLY_DELETED = timedelta(seconds=10)
 _ONLY_ALERT = (
     AlertDrainTimedOut | AlertNoPlace | AlertNoSuccessor | AlertUnrepairable | BlockedByEtcd
 )
@@ -225,7 +226,9 @@ def execute(
             failure = Failure(step.NAME, str(error), error.kind)
             return replace(result(LATER, reason), failed=True, failure=failure)
         if not isinstance(outcome, Unchanged):
-            removed += ((pod, at) for pod in _pods_removed_by(step, answers))
+            # Each pass deletes a pod again while a finalizer keeps it.
+            pods = _pods_removed_by(step, answers)
+            removed += ((pod, at) for pod in pods if at - (pod.deleted_at or at) < _NEWLY_DELETED)
         if failed := outcome if isinstance(outcome, Failed) else alerts.failed:
             failures.append(Failure(step.NAME, failed.cause, failed.kind))
         if isinstance(outcome, MustWait):

@@ -8,7 +8,7 @@ from datetime import datetime, timedelta
 
 from functions.domain.alerts import alert_texts
 from functions.domain.incidents.causes import cause_of
-from functions.domain.incidents.lost_pods import removed_pods, stopped_pods
+from functions.domain.incidents.lost_pods import MOST_PODS, removed_pods, stopped_pods
 from functions.domain.incidents.records import News
 from functions.domain.machine.assess import VerdictKind
 from functions.domain.machine.facts import Unknown, read_or_unknown
@@ -352,7 +352,7 @@ def _lost_pods(decision: Decision, outcome: PassResult) -> list[LostPod]:
         at = facts.observed_at
         died = removed_pods((pod, at) for pod in facts.known_pods)
         lost = [pod for pod in died if at.timestamp() - pod["lost_at"] < _SEEN_BY_SWEEP_S]
-    return lost
+    return lost[:MOST_PODS]
 
 
 def _done_step(step: Step, at: datetime) -> DoneStep:

@@ -19,7 +19,7 @@ _NAMING_LABELS = (
     "app.kubernetes.io/component",
 )  # fmt: skip
 # A kubelet runs at most 110 pods by default. This many fit into an item of the table.
-_MOST_PODS = 250
+MOST_PODS = 250
 _LONGEST_NAME = 253
 _SHUTDOWN_WITHIN = timedelta(minutes=5)
 
@@ -27,7 +27,7 @@ _SHUTDOWN_WITHIN = timedelta(minutes=5)
 def removed_pods(removals: Iterable[tuple[Pod, datetime]]) -> list[LostPod]:
     """Return those that were Ready, of the pods that were evicted, deleted or marked then."""
     found = (_lost(pod, at) for pod, at in removals if pod.ready or _has_stopped(pod, at))
-    return list(filter(None, found))[:_MOST_PODS]
+    return list(filter(None, found))[:MOST_PODS]
 
 
 def stopped_pods(pods: Iterable[Pod], now: datetime) -> list[LostPod]:
@@ -96,8 +96,10 @@ def _lost(pod: Pod, at: datetime) -> LostPod | None:
     workload = workload_of(pod)
     names = f"{workload.kind}{workload.name}{pod.owner}"
     is_possible = names.isascii() and names.isprintable() and len(names) < 2 * _LONGEST_NAME
+    # Escapes would double the size of the entry.
+    is_possible &= set(names).isdisjoint('"\\')
     # The uid goes into a field selector, and a refused request stops the reads for all workloads.
-    is_possible &= set(pod.owner or "").isdisjoint(",=\\")
+    is_possible &= set(pod.owner or "").isdisjoint(",=")
     if pod.is_daemonset or pod.is_static or pod.priority < 0 or not is_possible:
         return None
     labels = (f"{key}={pod.labels[key]}" for key in _NAMING_LABELS if key in pod.labels)

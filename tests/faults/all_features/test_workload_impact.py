@@ -1,5 +1,6 @@
 """Regrow measures what each incident does to workloads, and healing does not depend on that."""
 
+import json
 import re
 from dataclasses import replace
 from datetime import timedelta
@@ -12,9 +13,9 @@ from functions.domain.objects.resources import MODE_TAG
 from functions.errors import ConfigurationError, RetryableError
 from regrow.texts import history_text, machine_text, status_text
 from tests.faults.helpers.driving import at
-from tests.faults.helpers.services import NO_ROOM, Services
+from tests.faults.helpers.services import NO_ROOM, Services, replica
 from tests.model.builders import NOW, ONE, TWO, WORKERS, machine
-from tests.model.world import Crash
+from tests.model.world import NO_NODE, Crash
 from tests.model.worlds import interrupt, kill, let_go
 
 THREE = machine(3)
@@ -413,3 +414,159 @@ def test_a_fault_at_any_call_of_a_sweep_loses_no_second_and_counts_none_twice(mo
         down_s = (services.pods_of("billing")[0].ready_since - NOW).total_seconds() - 10
         assert (services.totals()["incidents"], services.totals()["down_s"]) == (1, down_s), number
         assert not services.world.open_records
+
+
+def test_a_dead_machine_pages_during_a_pause_even_if_its_node_is_deleted_at_once(shop):
+    shop.ask("pause", minutes=60, reason="a test")
+    shop.full = {"billing"}
+    dies(shop, ONE)
+    shop.run(5)
+    shop.world.pods = {one: where for one, where in shop.world.pods.items() if where != ONE}
+    del shop.world.nodes[ONE]
+    shop.run(6 * MINUTES)
+
+    assert (len(pages(shop)), shop.totals()["down_s"]) == (1, 5 + 6 * MINUTES)
+
+
+@pytest.mark.parametrize("is_dead", [False, True])
+def test_a_lasting_refusal_does_not_grow_the_history_that_each_sweep_reads(shop, is_dead):
+    shop.ask("pause", minutes=60, reason="a test")
+    if is_dead:
+        dies(shop, ONE)
+    else:
+        shop.world.silent[ONE] = shop.world.now
+    shop.run(4 * MINUTES)
+    before = list(shop.world.history)
+    shop.run(4 * MINUTES)
+
+    assert "is paused" in before[-1][1]["then"]
+    assert shop.world.history == before
+
+
+def test_a_pod_that_a_finalizer_keeps_is_not_recorded_by_each_pass(shop):
+    world, (pod,) = shop.world, shop.pods_of("billing")
+    kept = replace(pod, is_terminating=True, deleted_at=world.now)
+
+    def keep(_):
+        if not any(one.uid == pod.uid for one in world.pods):
+            world.pods[kept] = ONE
+
+    def recorded():
+        lost = (one for _, entry in world.history for one in entry.get("lost_pods", ()))
+        return sum(one["uid"] == pod.uid for one in lost)
+
+    world.before = keep
+    world.attachments["volume"] = ONE
+    dies(shop, ONE)
+    shop.run(20)
+    before = recorded()
+    shop.run(20)
+
+    print(
+        [[s["step"] for s in e["steps"]] + [e["then"]] for _, e in world.history][:12],
+        len(world.history),
+    )
+    assert recorded() == before > 0
+
+
+def test_a_placeholder_pod_that_gives_way_is_no_outage(shop):
+    shop.deploy("spare", ONE, priority=-1)
+    shop.full = {"spare", "billing"}
+    scaled_in(shop)
+    shop.run(MINUTES)
+
+    assert short(shop).keys() == {"shop/billing"}
+
+
+def test_a_night_without_workers_is_no_outage_and_its_end_pages_nobody(shop):
+    world = shop.world
+    for one in (ONE, TWO, THREE):
+        scaled_in(shop, one)
+    shop.run(7 * MINUTES)
+    assert health_of(shop.ask("explain")).is_settled
+
+    world.now += timedelta(hours=8)
+    shop.start_s = 90
+    world.groups[WORKERS] = replace(world.groups[WORKERS], desired=3)
+    shop.run(4 * MINUTES)
+    assert (pages(shop), impacts(shop)["billing"]["ending"]) == ([], "scaled-down")
+    assert shop.totals()["down_s"] <= 2 * MINUTES
+
+
+def test_a_wait_for_the_cluster_ends_when_a_workload_needs_a_person(shop):
+    shop.full = {"billing"}
+    dies(shop, ONE)
+    shop.run(4 * MINUTES)
+    assert not health_of(shop.ask("explain")).is_settled
+
+    shop.run(2 * MINUTES)
+    health = health_of(shop.ask("explain"))
+    assert (health.is_settled, health.state) == (True, State.IN_TROUBLE)
+
+
+@pytest.mark.parametrize("is_slow", [False, True])
+def test_the_pager_stays_open_while_the_sweep_cannot_measure(shop, is_slow):
+    def hinder(call):
+        if is_slow and call.method == "pending_alerts":
+            shop.world.now += timedelta(seconds=21)
+        elif call.method == "open_incidents":
+            raise RetryableError("timed out")
+
+    shop.full = {"billing"}
+    dies(shop, ONE)
+    shop.run(7 * MINUTES)
+    shop.world.before = hinder
+    shop.run(8 * MINUTES)
+
+    assert shop.world.open_incidents == {"workload-down"}
+
+
+def test_a_workload_pages_if_its_operator_needs_minutes_to_create_a_pod_that_fits_nowhere(shop):
+    shop.deploy("pg", ONE, kind="Cluster")
+    dies(shop, ONE)
+    shop.run(5 * MINUTES)
+    assert shop.ask("explain")["workloads_unread"] is None
+    shop.world.pods[replica("pg", 99, shop.world, "Cluster")] = NO_NODE
+    shop.run(2 * MINUTES)
+
+    assert len(pages(shop)) == 1
+    assert impacts(shop)["pg"]["down_s"] == 7 * MINUTES
+
+
+def test_the_totals_have_an_outage_whose_machine_was_replaced_before_their_period(shop):
+    shop.full = {"billing"}
+    dies(shop, ONE)
+    shop.run(3 * MINUTES)
+    shop.world.now += timedelta(hours=3)
+    totals = shop.totals(days=1 / 24)
+    assert (totals["incidents"], totals["down_s"]) == (1, 3600)
+
+    shop.full = set()
+    shop.run(2 * MINUTES)
+    shop.world.now += timedelta(hours=2)
+    assert shop.totals(days=1 / 24)["incidents"] == 0
+
+
+def test_an_owner_that_kubernetes_cannot_search_for_is_not_measured(shop):
+    (pod,) = shop.pods_of("billing")
+    shop.world.pods[replace(pod, owner="a,b")] = shop.world.pods.pop(pod)
+    dies(shop, ONE)
+    shop.run(2 * MINUTES)
+
+    assert impacts(shop).keys() == {"web"}
+
+
+@pytest.mark.parametrize("letter", ["x", '"'])
+def test_the_pods_of_the_fullest_node_fit_into_an_item_of_the_table(shop, letter):
+    (pod,) = shop.pods_of("billing")
+    keys = ("name", "instance", "component")
+    labels = ("app", "k8s-app", "job-name", *(f"app.kubernetes.io/{key}" for key in keys))
+    large = replace(pod, namespace="n" * 63, labels=dict.fromkeys(labels, "v" * 63), ready=False)
+    for number in range(500):
+        shop.world.pods[replace(large, uid=f"{number:36}", controller_name=letter * 470)] = ONE
+    dies(shop, ONE)
+    shop.drive.step()
+
+    ((_, entry),) = shop.world.history
+    assert entry["lost_pods"]
+    assert len(json.dumps(entry)) < 400_000

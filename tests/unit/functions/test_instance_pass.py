@@ -158,14 +158,14 @@ def test_a_history_that_cannot_be_written_is_logged_and_stops_nothing(error: Reg
     assert len(world.later) == 1
 
 
-def test_a_refusal_is_recorded_each_time_but_alerts_the_operator_once_an_hour() -> None:
+def test_a_refusal_is_recorded_and_alerts_the_operator_once_an_hour() -> None:
     world = a_cluster()
     kill(world, ONE)
     world.pauses[CLUSTER] = pause(minutes=600)
     for minutes in (0, 1, 59, 60):
         world.now = NOW + timedelta(minutes=minutes)
         a_pass(world)
-    assert len(world.history) == 4
+    assert len(world.history) == 2
     assert [alert for alert, _ in world.alerts] == [f"action-postponed {ONE}"] * 2
     assert "the network is being rebuilt" in world.alerts[0][1]
     assert (world.effects, world.later) == ([], [])
