@@ -376,7 +376,7 @@ def test_ec2_gives_the_zones_of_nodes_without_a_cloud_provider(account):
     zones = {one["Placement"]["AvailabilityZone"] for one in account.instances.values()}
     answer = json.loads(account.run("risks", "-o", "json").stdout)
     assert ({one["zone"] for one in answer["nodes"]}, answer["complete"]) == (zones, True)
-    elsewhere = account.run("risks", "--fail-on", "down", region="eu-west-1")
+    elsewhere = account.run("risks", "--fail-on", "data-lost", region="eu-west-1")
     assert elsewhere.exit_code == 3
     assert "EC2 knows no such machine in eu-west-1" in elsewhere.stdout
 
