@@ -8,7 +8,7 @@ from datetime import datetime, timedelta
 
 from functions.domain.alerts import alert_texts
 from functions.domain.incidents.causes import cause_of
-from functions.domain.incidents.lost_pods import removed_pods, stopped_pods
+from functions.domain.incidents.lost_pods import MOST_PODS, removed_pods, stopped_pods
 from functions.domain.incidents.records import News
 from functions.domain.machine.assess import VerdictKind
 from functions.domain.machine.facts import Unknown, read_or_unknown
@@ -58,6 +58,7 @@ from functions.settings import Settings
 
 _WAIT_WRITTEN_EVERY = timedelta(hours=1)
 _DRAIN_REMEMBERED = timedelta(days=1)
+_SEEN_BY_SWEEP_S = 120
 # A case has two of these, so that one lost write does not hide it from the sweep.
 _LAST_STEPS = (
     AwaitReplacement, CloseCase, RemoveMarks, UnmarkPods, DeleteRepairRecord, RecordFailedLaunch,
@@ -193,19 +194,6 @@ def _log_pass(
         ports.log.count("quarantined")
 
 
-def _is_new_wait(
-    request: ReconcileRequest, outcome: PassResult, ports: Ports, now: datetime
-) -> bool:
-    """Return whether the history does not have the current wait or failure yet.
-
-    Examples are a disruption budget, a volume or a call that fails. An old entry does not count.
-    """
-    if not _waits_or_fails(outcome):
-        return False
-    key = _key_of_wait(request, outcome)
-    return ports.store.flag_set_at(key, now=now) is None
-
-
 def _is_drained(decision: Decision) -> bool:
     facts, pods = decision.facts, decision.facts.pods
     is_leaving = decision.verdict.kind is VerdictKind.LEAVING and not facts.is_stopping
@@ -239,12 +227,17 @@ def _fails_unseen(decision: Decision, outcome: PassResult) -> bool:
     return bool(outcome.failed_steps) and decision.verdict.kind is VerdictKind.HEALTHY
 
 
-def _key_of_wait(request: ReconcileRequest, outcome: PassResult) -> str:
+def _key_of_wait(request: ReconcileRequest, decision: Decision, outcome: PassResult) -> str | None:
     """Return the key of the flag which says that the history has this wait of this machine.
 
-    The key contains a hash of the reason. So a wait with another reason is a new one.
+    Examples are a disruption budget, a call that fails, or a pause. The key contains a hash of the
+    reason. So a wait with another reason is a new one.
     """
     wait = outcome.reason if outcome.is_waiting or outcome.failed else ""
+    if decision.refusal and not decision.refusal.is_transient:
+        wait = decision.verdict.reason + outcome.reason
+    elif not _waits_or_fails(outcome):
+        return None
     failures = "".join(
         str(one.to_entry()) for one in (outcome.failure, *outcome.failed_steps) if one
     )
@@ -264,7 +257,8 @@ def _record(
 
     Send an alert about a refusal, and return whether it was sent now.
 
-    A wait or a failure with the same reason is stored only once in _WAIT_WRITTEN_EVERY. This also
+    A wait, a failure or a lasting refusal with the same reason is stored only once in
+    _WAIT_WRITTEN_EVERY, because each sweep reads the history of a machine in trouble. This also
     sends the alerts about conflicting data and about calls that keep failing. If the table fails,
     the error is raised.
     """
@@ -287,15 +281,18 @@ def _record(
         # `regrow status` reads with other permissions, so only the history tells it about this.
         outcome = replace(outcome, waits_in=outcome.waits_in or READING)
     has_acted = outcome.completed or removed_pods(outcome.removed)
-    is_worth_storing = has_acted or refusal or _is_new_wait(request, outcome, ports, now)
-    if not (is_worth_storing or _ends_drain_without_step(decision, ports, now)):
-        return False
-    _write_history(request, decision, outcome, ports, now=now)
-    if _fails_unseen(decision, outcome):
-        ports.store.write_history(FAILURE_HINTS, now, {"machine": request.instance})
-    if _waits_or_fails(outcome):
-        wait_key = _key_of_wait(request, outcome)
-        ports.store.set_flag(wait_key, now=now, within=_WAIT_WRITTEN_EVERY)
+    wait_key = _key_of_wait(request, decision, outcome)
+    if (
+        has_acted
+        or (refusal and refusal.is_transient)
+        or (wait_key and ports.store.flag_set_at(wait_key, now=now) is None)
+        or _ends_drain_without_step(decision, ports, now)
+    ):
+        _write_history(request, decision, outcome, ports, now=now)
+        if _fails_unseen(decision, outcome):
+            ports.store.write_history(FAILURE_HINTS, now, {"machine": request.instance})
+        if wait_key:
+            ports.store.set_flag(wait_key, now=now, within=_WAIT_WRITTEN_EVERY)
     if refusal is None or not refusal.needs_alert:
         return False
     message = refusal.alert(request.instance, verdict)
@@ -344,13 +341,18 @@ def _write_history(
 
 
 def _lost_pods(decision: Decision, outcome: PassResult) -> list[LostPod]:
-    """Return the pods that the pass has removed, or that it finds lost when it begins a case."""
+    """Return the pods that the pass has removed, or finds lost when a case begins or is refused."""
     facts, lost = decision.facts, removed_pods(outcome.removed)
     if any(isinstance(done.step, OpenCase | Cordon) for done in outcome.completed):
         known = {pod["uid"] for pod in lost}
         others = (pod for pod in facts.known_pods if pod.uid not in known)
         lost += stopped_pods(others, facts.observed_at)
-    return lost
+    elif decision.refusal and decision.verdict.kind is VerdictKind.DEAD:
+        # A cloud controller may delete the Node and its pods before the next sweep.
+        at = facts.observed_at
+        died = removed_pods((pod, at) for pod in facts.known_pods)
+        lost = [pod for pod in died if at.timestamp() - pod["lost_at"] < _SEEN_BY_SWEEP_S]
+    return lost[:MOST_PODS]
 
 
 def _done_step(step: Step, at: datetime) -> DoneStep:
