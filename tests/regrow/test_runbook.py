@@ -58,8 +58,9 @@ def test_each_file_that_a_message_names_is_shown():
     sources = [*(CHECKOUT / "regrow").rglob("*.py"), CHECKOUT / "infra/node/limits.json"]
     text = "".join(source.read_text() for source in sources)
     paths = set(re.findall(r"regrow runbook (\w+/[\w./-]+)", text))
-    assert {"docs/images.md", "infra/cluster/example.toml"} <= paths
-    for path in paths:
+    assert {"docs/images.md", "docs/reference/files.md"} <= paths
+    # The cluster files that 0.4.0 has written name the example.
+    for path in (*paths, "infra/cluster/example.toml"):
         assert runbook(path).stdout.rstrip() == (CHECKOUT / path).read_text().rstrip()
     assert runbook("docs/../README.md").exit_code == 1
 
