@@ -40,7 +40,7 @@ apt = if [ "$$(id -u)" = 0 ] && command -v apt-get >/dev/null; \
 
 # These targets run a part of tests/suites.toml, or a group of parts. `make test-all PARTS=…` runs any.
 PART_TARGETS := lint quick_faults quick_units released light_healing slow_faults slow_units clients healing \
-	light light_places integration e2e e2e_control_planes trials slow_aws stock_linux
+	light light_places light_risks light_impact integration e2e e2e_control_planes trials slow_aws stock_linux
 
 .PHONY: help python venv machines drill demo check test test-ci test-release test-all release programs drills \
 	unit slow debian_tools mutation docs up status down clean shell create deploy bench $(PART_TARGETS)

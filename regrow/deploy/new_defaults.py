@@ -166,6 +166,11 @@ NEW_DEFAULTS = (
         "rebooted or lost. Without room, a renewal fails, and a faulty worker is not replaced.",
     ),
     NewDefault(1, "A cluster without a Ready worker pages after five minutes."),
+    NewDefault(
+        1,
+        "If a drain or a lost machine leaves a workload without a Ready pod, `regrow status` exits "
+        "with status 1, and after five minutes you are paged.",
+    ),
     NewDefault(1, "A pod without a controller or with an emptyDir on disk stays for a reboot."),
     NewDefault(1, "A withdrawn worker that is not empty after an hour enlarges its group."),
     NewDefault(1, "Regrow never chooses to terminate the machine that has the API's address."),

@@ -50,7 +50,7 @@ from regrow.deploy.packaging.chalice_project import FUNCTIONS, LIMITS_VARIABLE, 
 from regrow.deploy.settings import OF_PROFILES
 from regrow.deploy.whole_template import alarm_resources, logical_name_of
 from regrow.existing.terraform_owned import OWNER_TAG
-from regrow.existing.terraform_rules import NO_ALARM, OPTION_OF_TAG, rules, words_of
+from regrow.existing.terraform_rules import NO_ALARM, OPTION_OF_TAG, rules
 
 if TYPE_CHECKING:
     from regrow.existing.cluster import ExistingCluster
@@ -143,7 +143,7 @@ def _threshold(limit: Limit | None) -> str:
     if limit is None:
         return NO_ALARM
     # `Limit.text` rounds the bound.
-    side, period = words_of(limit)
+    side, period = limit.words
     return f"{side} {limit.bound} {period} {limit.minutes} min"
 
 

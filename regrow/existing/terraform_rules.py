@@ -257,7 +257,7 @@ def _of_renewals() -> dict[str, Rule]:
 
 def _threshold(limit: Limit) -> dict[str, Any]:
     """Return the default and the rule. Its pattern captures the bound and the minutes."""
-    side, period = words_of(limit)
+    side, period = limit.words
     step = MACHINES_REPORT_EACH_MIN if limit.of.reported_by_machines else 1
     number = r"-?[0-9]{1,15}(?:\.[0-9]+)?|-?[0-9](?:\.[0-9]+)?e[-+]?[0-9]{1,2}"
     return {
@@ -277,11 +277,6 @@ def _threshold(limit: Limit) -> dict[str, Any]:
         "of_machines": limit.of is LimitScope.MACHINE,
         "minimal": limit.name in MINIMAL_ALARMS,
     }
-
-
-def words_of(limit: Limit) -> tuple[str, str]:
-    """Return the words before a threshold's bound and before its minutes."""
-    return "below" if limit.below else "above", "within" if limit.summed else "for"
 
 
 def _any(patterns: Iterable[str]) -> str:

@@ -153,7 +153,7 @@ def _limits_with(present: Sequence[Limit], name: str, value: str | None) -> Sequ
 
 
 def _limit_fields(default: Limit, value: str) -> dict[str, float]:
-    side, _, period, *_ = default.text.split()
+    side, period = default.words
     match = _LIMIT.fullmatch(value)
     if not match or match["side"] not in (None, side) or match["period"] not in (None, period):
         raise click.ClickException(

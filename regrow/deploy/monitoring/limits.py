@@ -63,10 +63,14 @@ class Limit:
     do: str
 
     @property
+    def words(self) -> tuple[str, str]:
+        """The words before its bound and before its minutes."""
+        return "below" if self.below else "above", "within" if self.summed else "for"
+
+    @property
     def text(self) -> str:
         """The alarm's condition as text, such as `above 85 for 5 min`."""
-        side = "below" if self.below else "above"
-        period = "within" if self.summed else "for"
+        side, period = self.words
         return f"{side} {self.bound:g} {period} {self.minutes} min"
 
 
