@@ -36,7 +36,7 @@ _KEPT = timedelta(days=30)
 # This flag is never deleted, because a pass may open an incident at the same moment.
 _ANY = "incidents"
 _CHECKED, _CHECKED_KEPT = "incidents-checked", timedelta(seconds=150)
-_KNOWN, _KNOWN_CHECKED_EVERY_MIN = "incidents-known", 10
+INCIDENTS_KNOWN, _KNOWN_CHECKED_EVERY_MIN = "incidents-known", 10
 
 
 def page(
@@ -118,14 +118,14 @@ def _adopt_incidents(ports: Ports, now: datetime) -> None:
     A pager ignores the end of an incident that it does not know.
     """
     store = ports.store
-    if not store.flag_set_at(_KNOWN, now=now):
+    if not store.flag_set_at(INCIDENTS_KNOWN, now=now):
         store.set_flag(_ANY, now=now, within=_KEPT)
         store.set_flag(_CHECKED, now=now, within=_CHECKED_KEPT)
         for incident in (one for one in INCIDENTS if one.over_after):
             if not store.flag_set_at(_seen_flag(incident.name), now=now):
                 _record_cause(ports, incident, now - _RECENT)
             store.set_flag(_open_flag(incident.name), now=now, within=_KEPT)
-    store.set_flag(_KNOWN, now=now, within=_KEPT)
+    store.set_flag(INCIDENTS_KNOWN, now=now, within=_KEPT)
 
 
 def _send(ports: Ports, incident: Incident, message: AlertMessage, now: datetime) -> bool:

@@ -13,12 +13,14 @@ import time
 from collections.abc import Callable, Iterator, Mapping
 from contextlib import contextmanager
 from dataclasses import dataclass, replace
-from datetime import UTC, datetime
+from datetime import UTC, datetime, timedelta
 from itertools import islice
 from pathlib import Path
 from typing import Any
 
+from functions.clients.table.state_store import StateStore
 from functions.domain.objects.leases import CHECK_EVERY
+from functions.reconcile.paging import INCIDENTS_KNOWN
 from lab.cluster import Cluster, wait_for
 from lab.drills.helpers.actions import (
     configured,
@@ -141,14 +143,29 @@ def count_idle_minute(cluster: Cluster, audit: AuditLog, say: Say) -> dict[str, 
         fake_machines.make_nodes()
         # The bills of installed clusters use these counts too, and snapshots have their own price.
         hourly = configured(cluster, ("sweep",), {"REGROW_FREQUENT_SNAPSHOT_S": "none"})
-        with hourly, _alarms_muted(cluster), fake_machines.beating():
+        _forget_pages(cluster)
+        with (
+            hourly,
+            _alarms_muted(cluster),
+            fake_machines.beating(),
+            answering_for(SUBNETS["a"]),
+            answering_for(SUBNETS["b"]),
+        ):
             with configured(cluster, ("sweep", "remediate"), {"REGROW_MARK_PODS": "no"}):
                 plain = _median_minute(cluster, audit, say)
-            with answering_for(SUBNETS["a"]), answering_for(SUBNETS["b"]):
-                marking = _median_minute(cluster, audit, say)
+            marking = _median_minute(cluster, audit, say)
             if any(item["sk"]["S"] == "silent-hosts" for item in cluster.query("said")):
                 raise RuntimeError("some hosts have not answered, so these minutes were not idle")
     return dict(zip((IDLE, CHECKS, *MARKING), (*plain, *marking), strict=True))
+
+
+def _forget_pages(cluster: Cluster) -> None:
+    """Make the table like an old one. In its first hour, a new one closes each pager incident."""
+    store = StateStore(cluster.client("dynamodb"), table=f"regrow-{cluster.name}")
+    for key in (item["sk"]["S"] for item in cluster.query("said")):
+        if key.startswith("incident"):
+            store.clear_flag(key)
+    store.set_flag(INCIDENTS_KNOWN, now=datetime.now(UTC), within=timedelta(days=1))
 
 
 def _median_minute(cluster: Cluster, audit: AuditLog, say: Say) -> tuple[Tally, Tally]:
