@@ -1,7 +1,7 @@
 """Let the package's copy of the `kubernetes` library import each part on its first use.
 
 The library imports all its APIs and models at once, which are over 800 modules. The functions use
-a few APIs and no model. Only imports are rewritten, and every name of the library stays available.
+a few APIs and no model. Only imports are rewritten.
 """
 
 from __future__ import annotations

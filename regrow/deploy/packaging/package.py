@@ -38,7 +38,7 @@ from regrow.deploy.packaging.small_models import write_small_models
 
 Say = Callable[[str], None]
 # This is part of every cache key. Change it when the content of a package changes.
-LAYOUT = "5"
+LAYOUT = "6"
 LARGEST_ZIP_BYTES = 50 * 2**20
 """Lambda accepts no larger upload (Lambda developer guide, "Lambda quotas")."""
 LOCK = Path(__file__).with_name("requirements.lock")
@@ -61,6 +61,9 @@ UNUSED_DEPENDENCIES = (
     "requests_oauthlib",
     "websocket",
     "yaml",
+    # Kubernetes disables its alpha APIs by default, and the functions call none.
+    "kubernetes/client/api/*alpha*",
+    "kubernetes/client/models/*alpha*",
 )
 """Parts of the requirements that nothing here imports. Together they have some megabytes."""
 RUNTIME = f"python{sys.version_info[0]}.{sys.version_info[1]}"
