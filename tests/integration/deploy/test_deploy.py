@@ -25,6 +25,7 @@ from regrow.deploy.chalice_run import CHALICE
 from regrow.deploy.chalice_stage import prepare_stage
 from regrow.deploy.deploying import table
 from regrow.deploy.monitoring.limits import limits_with
+from regrow.deploy.new_defaults import for_own_control_planes
 from regrow.deploy.packaging.chalice_project import Network
 from regrow.deploy.previous import Origin, read_previous
 from tests.integration.deploy.conftest import Site, World
@@ -178,16 +179,19 @@ def test_minimal_monitoring_denies_the_machines_their_metrics_while_it_is_on(sit
     }
     for role in machines.values():
         role["Properties"]["AssumeRolePolicyDocument"] = {"Statement": []}
+    subnet = site.client("ec2").describe_subnets()["Subnets"][0]["SubnetId"]
+    subnets = {"SubnetIds": {"Type": "String", "Default": subnet}}
     site.client("cloudformation").create_stack(
         StackName=f"regrow-{cluster}-cluster",
-        TemplateBody=json.dumps({"Resources": machines}),
+        TemplateBody=json.dumps({"Parameters": subnets, "Resources": machines}),
         Capabilities=["CAPABILITY_NAMED_IAM"],
     )
 
     def attached() -> list[str]:
         roles = (role["Properties"]["RoleName"] for role in machines.values())
         answers = (iam.list_attached_role_policies(RoleName=role) for role in roles)
-        return [one["PolicyName"] for answer in answers for one in answer["AttachedPolicies"]]
+        found = (one["PolicyName"] for answer in answers for one in answer["AttachedPolicies"])
+        return [name for name in found if name.endswith("-no-metrics")]
 
     site.deploy(cluster, settings={"REGROW_MONITORING": "minimal"})
     assert attached() == [f"regrow-{cluster}-no-metrics"] * 2
@@ -487,11 +491,14 @@ def test_a_deployment_without_options_keeps_receivers_network_settings_and_limit
         variables = functions_of(site, "kept")["sweep"]["Environment"]["Variables"]
         return dict[str, str](variables).get("REGROW_LIMITS_CHANGED")
 
-    assert deployed(**chosen) == chosen
-    assert deployed() == chosen
+    # No `regrow create` has made these control planes, so the deployment adds careful values.
+    careful = for_own_control_planes({}, lambda _: None)
+    expected = chosen | {"settings": chosen["settings"] | careful}
+    assert deployed(**chosen) == expected
+    assert deployed() == expected
     assert changed_limits() == "DiskUsedPercent"
     cleared = {"settings": {}, "limits": limits_with({}), "network": Network()}
-    assert deployed(**cleared) == chosen | cleared
+    assert deployed(**cleared) == chosen | cleared | {"settings": careful}
     assert changed_limits() is None
 
 

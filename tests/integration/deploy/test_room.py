@@ -142,7 +142,7 @@ def test_the_functions_get_the_memory_that_a_new_account_allows(tmp_path, monkey
         (first_mib, first), (second_mib, second) = deployed(), deployed()
         cloud.most_mb = 3008
         (site.checkout / "functions" / "answer.py").write_text("ANSWER = 2\n")
-        assert (first_mib, second_mib, deployed()[0]) == (512, 512, 1024)
+        assert (first_mib, second_mib, deployed()[0]) == (512, 512, 1769)
     finally:
         cloud.stop()
     assert "allows a function only 512 MB" in first

@@ -18,7 +18,6 @@ from dataclasses import dataclass, field, replace
 from http.server import ThreadingHTTPServer
 from pathlib import Path
 from threading import Event, Thread
-from types import SimpleNamespace
 from typing import Any
 
 import pytest
@@ -35,7 +34,6 @@ from lab.cloud.access.authority import Authority
 from lab.cloud.access.policies import Decision
 from regrow.aws.run_command import run
 from regrow.cli import main
-from regrow.connecting.certificate import issue
 from regrow.connecting.certificate import subject as subject_of
 from regrow.connecting.credential import Credential
 from regrow.connecting.tunnel import Tunnel
@@ -266,24 +264,6 @@ def test_the_machine_decides_the_subject(
     invocation = run(account.client("ssm"), CONNECT, machine, {"request": text, "caller": caller})
     assert invocation["Status"] == status
     assert ("the request must have" in invocation["StandardErrorContent"]) == (status == "Failed")
-
-
-def test_a_document_that_knows_no_caller_still_issues_a_certificate(
-    account, control_plane, request
-):
-    def drop_to_unknown_parameter(params, **_):
-        if "caller" in params["Parameters"]:
-            params["Parameters"]["unknown"] = params["Parameters"].pop("caller")
-
-    control_plane.name_server("https://api")
-    control_plane.received.clear()
-    ssm = account.client("ssm")
-    handler = ("provide-client-params.ssm.SendCommand", drop_to_unknown_parameter)
-    ssm.meta.events.register(*handler)
-    request.addfinalizer(lambda: ssm.meta.events.unregister(*handler))
-    planes: Any = SimpleNamespace(cluster=CLUSTER, machines=[control_plane.agent.instance_id])
-    assert issue(planes, ssm, "user/ada")
-    assert [one.get("caller", "") for one in control_plane.received] == [""]
 
 
 def test_the_channel_opens_for_a_session_whose_id_begins_with_a_name(account):

@@ -85,7 +85,9 @@ class Cluster:
             for one in (self.first, self.worker)
         ]
         control_plane = {"etcd": {"members": [self.member]}, "snapshot_at": self.snapshot_at}
-        return self.error or answer_json({"machines": machines, "control_plane": control_plane})
+        quiet = {"held": None, "pauses": [], "alerts": []}
+        overview = {"machines": machines, "control_plane": control_plane, **quiet}
+        return self.error or answer_json(overview)
 
     def publish(self) -> None:
         name = "/regrow/prod/initialised-by"

@@ -123,7 +123,9 @@ def messages(queue: str, count: int) -> Tell:
             ]
         )
         if there > count:
-            sqs.purge_queue(QueueUrl=url)
+            # SQS allows one purge a minute, and the minutes of these tests pass faster.
+            while found := sqs.receive_message(QueueUrl=url).get("Messages"):
+                sqs.delete_message(QueueUrl=url, ReceiptHandle=found[0]["ReceiptHandle"])
         elif there < count:
             fifo = (
                 {"MessageGroupId": ONE, "MessageDeduplicationId": str(watched.now)}
