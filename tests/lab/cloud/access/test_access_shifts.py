@@ -37,7 +37,8 @@ def test_regrow_may_shift_only_the_groups_that_are_switched_on(account):
     autoscaling = account.client("autoscaling")
     for group in AutoScalingClient(autoscaling).groups(CLUSTER):
         apply(shift_changes(group, autoscaling))
-    groups = {group.name: group for group in AutoScalingClient(autoscaling).groups(CLUSTER)}
+    listed = AutoScalingClient(autoscaling).groups(CLUSTER)
+    groups = {group.name: replace(group, survives_zones=False) for group in listed}
     workers = replace(groups[WORKERS], survives_zones=True)
     session = SimpleNamespace(client=account.client)
     apply(zone_rights_changes(CLUSTER, [workers, groups[MASTERS]], session))

@@ -37,10 +37,14 @@ def test_only_the_first_ok_of_a_new_alarm_is_kept_back(
     watched.minute(lambda _: None)
     formation.delete_stack(StackName=cluster)
     inbox = sqs.get_queue_url(QueueName=f"regrow-{CLUSTER}-inbox")["QueueUrl"]
-    (message,) = sqs.receive_message(QueueUrl=inbox, MaxNumberOfMessages=10)["Messages"]
-    sqs.delete_message(QueueUrl=inbox, ReceiptHandle=message["ReceiptHandle"])
+    bodies = []
+    while found := sqs.receive_message(QueueUrl=inbox).get("Messages"):
+        bodies.append(found[0]["Body"])
+        sqs.delete_message(QueueUrl=inbox, ReceiptHandle=found[0]["ReceiptHandle"])
+    # The fixture's alarms report to the same inbox.
+    (body,) = (one for one in bodies if alarm.name in one)
 
-    cleared, others = split_cleared([message["Body"], *OTHER_MESSAGES], watched.topic)
+    cleared, others = split_cleared([body, *OTHER_MESSAGES], watched.topic)
 
     assert others == OTHER_MESSAGES
     told = [(subject[:3], json.loads(text)["AlarmName"]) for subject, text in cleared]
