@@ -261,10 +261,7 @@ def explain_cluster(ports: Ports, settings: Settings, *, now: datetime) -> Overv
         ),
         in_flight=used_slots(cluster.cases.values()),
         last_sweep=last_sweep if isinstance(last_sweep, datetime) else None,
-        alerts=(
-            *alerts,
-            *failure_findings(renewals, cluster.groups, outdated),
-        ),
+        alerts=(*alerts, *failure_findings(renewals, cluster.groups, outdated)),
         last_passes=last_passes,
         policy=settings.policy,
         restore=_open_restore(ports),

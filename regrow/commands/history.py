@@ -15,8 +15,6 @@ from regrow.installation import Installation, Target, refuse_unknown_machine
 if TYPE_CHECKING:
     from functions.admin.answers.history import Report, SavedEvidence
 
-_MOST_DAYS = 400
-"""The table keeps the records of incidents for so long."""
 _ROWS_OF_LONG_PERIOD = 20
 
 
@@ -146,11 +144,13 @@ def _start_of_period(since: str | None) -> datetime | None:
 
 
 def _minutes_of(since: str) -> int:
-    """Also accept more days than a pause may have."""
+    """Return the period in minutes. It may be as long as the records of incidents are kept."""
+    from functions.domain.incidents.records import RECORDS_KEPT
+
     if not (days := re.fullmatch(r"(\d{1,9})d", since)):
         return minutes_of(since)
-    if not 1 <= int(days[1]) <= _MOST_DAYS:
-        raise click.BadParameter(f"{since} is not a period from 1d to {_MOST_DAYS}d.")
+    if not 1 <= int(days[1]) <= RECORDS_KEPT.days:
+        raise click.BadParameter(f"{since} is not a period from 1d to {RECORDS_KEPT.days}d.")
     return int(days[1]) * 24 * 60
 
 

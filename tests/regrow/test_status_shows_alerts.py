@@ -416,7 +416,7 @@ def printed(capsys, text):
     return capsys.readouterr().out
 
 
-# The fake of SNS refuses an alert that the table in the docs lacks. Its heading is "alert".
+# The fake of SNS refuses an alert without an entry in alerts.toml.
 @pytest.mark.parametrize("name", sorted(ALERT_NAMES - PAST_EVENTS))
 def test_status_and_explain_show_an_alert_while_its_cause_lasts(name, capsys):
     assert name in SCENARIOS, "add a scenario, or list the alert as a past event"
