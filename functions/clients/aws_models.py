@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import gzip
 import json
+import os
 import re
 from collections.abc import Callable
 from contextlib import suppress
@@ -51,7 +52,8 @@ class QuickLoader(Loader):  # type: ignore[misc]
         botocore would search the folders of over 400 services for each type. A missing model still
         raises DataNotFoundError when it is loaded.
         """
-        return [folder.name for folder in Path(self.BUILTIN_DATA_PATH).iterdir()]
+        # A new client asks three times, and pathlib would make an object for each name.
+        return os.listdir(self.BUILTIN_DATA_PATH)  # noqa: PTH208
 
 
 def parse_quickly(session: Any) -> None:
