@@ -147,6 +147,7 @@ class Installation:
     `version` is empty if the deployed version did not record itself, and None if Lambda does not
     show the functions' variables. `topic_arn`, where alerts go, is then None too, and
     `variables` is empty. With `is_wiped`, chalice has removed them, so the functions cannot run.
+    `has_mixed_versions` says that a deployment has reached only some of all functions.
     """
 
     account: Account
@@ -156,12 +157,16 @@ class Installation:
     topic_arn: str | None = None
     variables: Mapping[str, str] = field(default_factory=dict, repr=False, compare=False)
     is_wiped: bool = False
+    has_mixed_versions: bool = False
 
     @property
     def incompleteness(self) -> OfInstallation:
         """The field `incomplete` of an overview. A removal deletes the function `drill` first."""
-        is_incomplete = "drill" not in self.functions
-        return {"incomplete": "some of Regrow's functions are missing"} if is_incomplete else {}
+        if "drill" not in self.functions:
+            return {"incomplete": "some of Regrow's functions are missing"}
+        if self.has_mixed_versions:
+            return {"incomplete": "Regrow's functions have different versions"}
+        return {}
 
     def refuse_wiped(self) -> None:
         if self.is_wiped:
@@ -322,11 +327,16 @@ def installed_clusters(account: Account) -> dict[str, Installation]:
     names_by_cluster: defaultdict[str, set[str]] = defaultdict(set)
     versions, topics, configured = {}, {}, {}
     wiped = set()
+    all_versions: defaultdict[str, set[str]] = defaultdict(set)
     for function in functions:
+        variables = function.get("Environment", {}).get("Variables", {})
+        if VERSION_VARIABLE in variables:
+            cluster = function["FunctionName"].removeprefix("regrow-").rpartition("-")[0]
+            all_versions[cluster].add(variables[VERSION_VARIABLE])
         if match := _FUNCTION.fullmatch(function["FunctionName"]):
             cluster = match["cluster"]
             names_by_cluster[cluster].add(match["name"])
-            if variables := function.get("Environment", {}).get("Variables"):
+            if variables:
                 versions[cluster] = printable(variables.get(VERSION_VARIABLE, ""))
                 topics[cluster] = variables.get("REGROW_TOPIC_ARN")
                 configured[cluster] = variables
@@ -341,6 +351,7 @@ def installed_clusters(account: Account) -> dict[str, Installation]:
             topics.get(cluster),
             configured.get(cluster, {}),
             is_wiped=cluster in wiped and cluster not in configured,
+            has_mixed_versions=len(all_versions[cluster]) > 1,
         )
         for cluster, short_names in names_by_cluster.items()
     }
