@@ -17,6 +17,13 @@ from datetime import UTC, datetime
 from functools import cache
 from typing import TYPE_CHECKING, Any
 
+# An upgrade sends the code first, and then the runtime with the settings. Until then, this
+# version's defaults would apply in place of what the user has chosen, such as `restore = "ask"`.
+if sys.version_info < (3, 15):  # noqa: UP036
+    raise RuntimeError(
+        "The upgrade of Regrow is unfinished. If its command has ended, run it again."
+    )
+
 # A cold start makes objects that all stay, so searching them for garbage only costs time.
 gc.set_threshold(100_000)
 

@@ -36,8 +36,19 @@ SWEEP_IS_NOT_REPEATED = {"MaximumRetryAttempts": 0, "MaximumEventAgeInSeconds": 
 """The next sweep starts within a minute and checks everything again."""
 LOGS_KEPT_DAYS = 180
 """The retention for each function's log group that has no retention yet."""
-CHALICE = [sys.executable, "-c", "import sys; from chalice.cli import main; sys.exit(main())"]
-"""Starts chalice with the Python that runs Regrow, so that it need not be on the PATH."""
+_MAIN = """
+import signal, sys
+for ending in (signal.SIGINT, signal.SIGTERM, signal.SIGHUP):
+    signal.signal(ending, signal.SIG_IGN)
+from chalice.cli import main
+sys.exit(main())
+"""
+CHALICE = [sys.executable, "-c", _MAIN]
+"""Starts chalice with the Python that runs Regrow, so that it need not be on the PATH.
+
+It ignores signals, because it sends a function's code and configuration in two calls. It prints a
+line before each function, so it stops there once nobody reads its output.
+"""
 _WAITER_GAVE_UP = "Max attempts exceeded"
 _STEPS = {
     "Creating lambda function:": "creating function",
@@ -353,18 +364,28 @@ def _chalice(project: Project, *arguments: str, session: Any, say: Say) -> None:
         stderr=subprocess.STDOUT,
         text=True,
     ) as process:
-        for printed in process.stdout or ():
-            output.append(printed)
-            line = printed.strip()
-            for beginning, words in _STEPS.items():
-                if line.startswith(beginning):
-                    say(words + line.removeprefix(beginning))
+        assert process.stdout  # noqa: S101
+        try:
+            for printed in process.stdout:
+                output.append(printed)
+                _say_step(printed.strip(), say)
+        except KeyboardInterrupt:
+            process.stdout.close()
+            say("waiting until chalice has finished the function that it has begun")
+            process.wait()
+            raise
     if process.returncode:
         command = arguments[0]
         reason = failure_in(output)
         raise DeploymentError(
             f"chalice {command} exited with status {process.returncode}: {reason}"
         )
+
+
+def _say_step(line: str, say: Say) -> None:
+    for beginning, words in _STEPS.items():
+        if line.startswith(beginning):
+            say(words + line.removeprefix(beginning))
 
 
 def failure_in(output: Sequence[str]) -> str:

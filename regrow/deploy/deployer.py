@@ -412,7 +412,7 @@ class Deployer:
         # chalice finds the package in the project.
         package = self.package
         try:
-            with changing_runtime(self._previous, package, say):
+            with changing_runtime(self._previous, self._project, package, say):
                 chalice_run.deploy(self._project, self._session, say)
         except DeploymentError as refusal:
             limit = _MEMORY_REFUSED.search(str(refusal))

@@ -1,7 +1,7 @@
-"""Keeps functions working if a deployment that changes their runtime stops halfway.
+"""Keeps functions working if a deployment that changes their runtime fails halfway.
 
-Lambda changes code and runtime in two calls, and chalice sends the code first. That code cannot
-start on the old runtime. For the seconds between both calls, queues and schedules try again.
+Lambda changes code and configuration in two calls, and chalice sends the code first. That code
+cannot start on the old runtime. For the seconds between both calls, queues and schedules try again.
 """
 
 import base64
@@ -14,23 +14,28 @@ from botocore.exceptions import BotoCoreError, ClientError
 
 from functions.domain.objects.printable import printable
 from regrow.aws.waiting import patiently
+from regrow.basics.errors import DeploymentError
 from regrow.basics.progress import Say
+from regrow.deploy.configuring import await_active
+from regrow.deploy.packaging.chalice_project import Project
 from regrow.deploy.packaging.package import Package
 from regrow.deploy.packaging.runtimes import RUNTIME
 from regrow.deploy.previous import PreviousDeployment
 
 
 @contextmanager
-def changing_runtime(previous: PreviousDeployment, package: Package, say: Say) -> Iterator[None]:
-    """After a failure or an interruption, give each function with the new code its runtime."""
+def changing_runtime(
+    previous: PreviousDeployment, project: Project, package: Package, say: Say
+) -> Iterator[None]:
+    """After a failure, give each function with the new code its runtime and its variables."""
     old = [one["FunctionName"] for one in previous.functions.values() if one["Runtime"] != RUNTIME]
     try:
         yield
     except BaseException:
         for name in old:
             try:
-                _update_runtime(name, package, previous.session.client("lambda"), say)
-            except (BotoCoreError, ClientError) as error:
+                _complete(name, project, package, previous.session.client("lambda"), say)
+            except (BotoCoreError, ClientError, DeploymentError) as error:
                 say(
                     f"Warning: {name} may have code that its runtime cannot start. Run this "
                     f"command again soon. {printable(str(error))}"
@@ -38,12 +43,18 @@ def changing_runtime(previous: PreviousDeployment, package: Package, say: Say) -
         raise
 
 
-def _update_runtime(name: str, package: Package, functions: Any, say: Say) -> None:
+def _complete(name: str, project: Project, package: Package, functions: Any, say: Say) -> None:
     found = functions.get_function_configuration(FunctionName=name)
     has_new_code = base64.b64decode(found["CodeSha256"]).hex() == package.sha256
     if has_new_code and found["Runtime"] != RUNTIME:
-        say(f"giving {name} the runtime {RUNTIME}, which its new code needs")
+        say(f"giving {name} the runtime {RUNTIME} and the settings that its new code needs")
+        # The old variables lack the values that make the new defaults safe for this cluster.
+        variables = {"Variables": project.configured()["environment_variables"]}
         update = partial(
-            functions.update_function_configuration, FunctionName=name, Runtime=RUNTIME
+            functions.update_function_configuration,
+            FunctionName=name,
+            Runtime=RUNTIME,
+            Environment=variables,
         )
         patiently(update, "ResourceConflictException")
+        await_active(functions, name)

@@ -10,6 +10,7 @@ import json
 import os
 import shlex
 import shutil
+import signal
 import subprocess
 import sys
 from collections.abc import Iterator
@@ -36,6 +37,21 @@ class Result:
 class Computer:
     def __init__(self, process: subprocess.Popen[str]) -> None:
         self._process = process
+
+    def run_last(self, line: str) -> None:
+        """Run a command that a signal may end, and wait until this process has exited."""
+        self._process.communicate(json.dumps(shlex.split(line)))
+
+    def send_to_all(self, number: int) -> None:
+        """Send the signal to the command and its children, as a terminal does."""
+        os.killpg(self._process.pid, number)
+
+    def has_processes(self) -> bool:
+        try:
+            self.send_to_all(0)
+        except ProcessLookupError:
+            return False
+        return True
 
     def run(self, line: str, exit_code: int | None = 0) -> Result:
         """Run `regrow LINE`, which must end with this exit code, unless it is None."""
@@ -85,6 +101,7 @@ def computer(copy: Path, **of_functions: str) -> Iterator[Computer]:
         stdin=subprocess.PIPE,
         stdout=subprocess.PIPE,
         text=True,
+        process_group=0,
     ) as process:
         yield Computer(process)
 
@@ -92,6 +109,9 @@ def computer(copy: Path, **of_functions: str) -> Iterator[Computer]:
 if __name__ == "__main__":
     from regrow.cli import main
 
+    # A test run in the background would pass on that it ignores these.
+    signal.signal(signal.SIGINT, signal.default_int_handler)
+    signal.signal(signal.SIGHUP, signal.SIG_DFL)
     with running_functions(**json.loads(sys.argv[1])):
         for words in map(json.loads, sys.stdin):
             done = CliRunner().invoke(main, words, catch_exceptions=False)

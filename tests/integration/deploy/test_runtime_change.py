@@ -1,53 +1,119 @@
 """An upgrade that stops leaves no function with code that its runtime cannot start."""
 
+import json
+import signal
+import subprocess
+import sys
+from dataclasses import dataclass
+
 import boto3
+import pytest
 
+from lab.building.pythons import from_conda_forge
 from lab.releases import RELEASE_0_4
+from regrow.aws.waiting import wait_for
+from regrow.basics.version import VERSION_VARIABLE
+from regrow.deploy.packaging.chalice_project import RECORD_VARIABLE
 from regrow.deploy.packaging.runtimes import RUNTIME
-from tests.integration.deploy.computer import computer, copy_of_regrow
-from tests.integration.deploy.recorded import recorded
+from tests.integration.deploy.computer import CHECKOUT, computer, copy_of_regrow
+from tests.integration.deploy.recorded import Recorded, recorded
 
-OLD_RUNTIME = "python3.11"
-
-
-def any_configuration(call):
-    return call.operation == "UpdateFunctionConfiguration"
-
-
-def configuration_with_role(call):
-    return any_configuration(call) and "Role" in call.params
+OLD_PYTHON = "3.11"
+OLD_RUNTIME = f"python{OLD_PYTHON}"
+OLD = ("old code", OLD_RUNTIME, "old variables")
+NEW = ("new code", RUNTIME, "new variables")
+CANNOT_START = ("new code", OLD_RUNTIME, "old variables")
 
 
-def test_code_and_runtime_stay_together_or_the_user_is_warned(tmp_path):
+@dataclass
+class Upgrade:
+    world: Recorded
+    before: dict
+
+    def states(self):
+        return {
+            name: (
+                "old code" if one["CodeSha256"] == self.before[name]["CodeSha256"] else "new code",
+                one["Runtime"],
+                "new variables"
+                if RECORD_VARIABLE in one["Environment"]["Variables"]
+                else "old variables",
+            )
+            for name, one in self.world.functions().items()
+        }
+
+
+@pytest.fixture
+def upgrade(tmp_path):
     with recorded(tmp_path) as world:
         with computer(copy_of_regrow(tmp_path / "old", RELEASE_0_4), **world.of_functions) as old:
             old.run("install --subnet-ids none --yes")
         before = world.functions()
         for function in before.values():
+            # Without git's history, both copies have the same version.
+            variables = function["Environment"]["Variables"] | {VERSION_VARIABLE: "0.4.0"}
             boto3.client("lambda").update_function_configuration(
-                FunctionName=function["FunctionName"], Runtime=OLD_RUNTIME
+                FunctionName=function["FunctionName"],
+                Runtime=OLD_RUNTIME,
+                Environment={"Variables": variables},
             )
+        yield Upgrade(world, before)
 
-        def pairs():
-            return {
-                (
-                    "old" if one["CodeSha256"] == before[name]["CodeSha256"] else "new",
-                    one["Runtime"],
-                )
-                for name, one in world.functions().items()
-                if name in before
-            }
 
-        with computer(copy_of_regrow(tmp_path / "new"), **world.of_functions) as user:
-            assert f"{OLD_RUNTIME} -> {RUNTIME}" in str(user.plan("install"))
-            with world.cloud.denying(any_configuration):
-                stopped = user.run("install --yes", 1)
-            assert pairs() == {("old", OLD_RUNTIME), ("new", OLD_RUNTIME)}
-            assert stopped.stderr.count("may have code that its runtime cannot start") == 1
+def changes(call, operation, function):
+    return call.operation == operation and call.params["FunctionName"].endswith(f"-{function}")
 
-            with world.cloud.denying(configuration_with_role):
-                user.run("install --yes", 1)
-            assert pairs() == {("old", OLD_RUNTIME), ("new", RUNTIME)}
 
-            user.run("install --yes")
-            assert pairs() == {("new", RUNTIME)}
+def configuration_of_remediate(call):
+    return changes(call, "UpdateFunctionConfiguration", "remediate")
+
+
+def configuration_with_role(call):
+    return configuration_of_remediate(call) and "Role" in call.params
+
+
+def test_code_and_configuration_stay_together_or_the_user_is_warned(upgrade, tmp_path):
+    world = upgrade.world
+    with computer(copy_of_regrow(tmp_path / "new"), **world.of_functions) as user:
+        assert f"{OLD_RUNTIME} -> {RUNTIME}" in str(user.plan("install"))
+        with world.cloud.denying(configuration_of_remediate):
+            stopped = user.run("install --yes", 1)
+        assert upgrade.states()["remediate"] == CANNOT_START
+        assert stopped.stderr.count("may have code that its runtime cannot start") == 1
+        assert "functions have different versions" in user.run("status", 1).stdout
+
+        with world.cloud.denying(configuration_with_role):
+            user.run("install --yes", 1)
+        assert upgrade.states()["remediate"] == NEW
+        assert set(upgrade.states().values()) == {OLD, NEW}
+
+        user.run("install --yes")
+        assert set(upgrade.states().values()) == {NEW}
+        assert "incomplete" not in json.loads(user.run("status -o json", None).stdout)
+
+
+def test_after_a_signal_the_function_that_is_being_updated_is_finished(upgrade, tmp_path):
+    world, copy = upgrade.world, copy_of_regrow(tmp_path / "new")
+    endings = {"mint": signal.SIGINT, "read": signal.SIGHUP, "remediate": signal.SIGTERM}
+    for function, ending in endings.items():
+        with computer(copy, **world.of_functions) as user:
+
+            def interrupt(call, function=function, ending=ending, user=user):
+                if changes(call, "UpdateFunctionCode", function):
+                    user.send_to_all(ending)
+                return False
+
+            with world.cloud.denying(interrupt):
+                user.run_last("install --yes")
+                wait_for("the end of chalice", lambda user=user: not user.has_processes() or None)
+        assert upgrade.states()[function] == NEW, ending
+        assert set(upgrade.states().values()) == {OLD, NEW}, ending
+
+
+def test_the_new_code_refuses_the_old_runtime_and_says_why():
+    def load(python):
+        command = [python, "-B", "-c", "import app"]
+        return subprocess.run(command, cwd=CHECKOUT, capture_output=True, text=True, check=False)
+
+    assert "The upgrade of Regrow is unfinished" in load(from_conda_forge(OLD_PYTHON)).stderr
+    assert load(sys.executable).returncode == 0
