@@ -14,6 +14,7 @@ from botocore.exceptions import BotoCoreError, ClientError
 from botocore.parsers import ResponseParserError
 
 from functions.clients.page_sizes import shrink_pages_after_timeouts
+from functions.clients.tls_errors import clear_tls_errors
 from functions.errors import ConfigurationError, FailureKind, RetryableError
 
 # If a service does not answer within these timeouts, its facts are Unknown. Even if AWS and
@@ -136,6 +137,7 @@ def translate_errors(service: str, what: str) -> Iterator[None]:
         kind = FailureKind.NO_TEMPLATE if is_gone else FailureKind.OTHER
         raise RetryableError(message, kind=kind) from error
     except (BotoCoreError, ResponseParserError) as error:
+        clear_tls_errors()
         raise RetryableError(f"{service} {what}: {error}") from error
 
 

@@ -28,6 +28,7 @@ from threading import Lock
 from typing import Any, NamedTuple
 from urllib.parse import urlsplit
 
+from functions.clients.tls_errors import clear_tls_errors
 from functions.domain.machine.facts import Absent
 from functions.domain.machine.known_lines import without_secrets
 from functions.domain.objects.pod_needs import UNIT, Resources
@@ -505,6 +506,7 @@ def translate_errors(what: str, server: str = "") -> Iterator[None]:
     except ApiException as error:
         raise _answered(what, error) from error
     except HTTPError as error:
+        clear_tls_errors()
         raise _unanswered(what, server, error) from error
     except ValueError:
         # Neither the text nor the cause is kept, because both may show the header with the token.

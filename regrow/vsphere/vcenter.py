@@ -17,6 +17,7 @@ from typing import Any
 
 from pyVmomi import SoapStubAdapter, vim, vmodl
 
+from functions.clients.tls_errors import clear_tls_errors
 from functions.domain.objects.printable import excerpt
 from functions.errors import ConfigurationError, RegrowError, RetryableError
 from regrow.vsphere.facts import EventKind, Power, Vm, VmEvent
@@ -214,6 +215,7 @@ class VCenter:
             raise
         # For an answer that is not SOAP, pyvmomi raises errors of any class.
         except Exception as error:
+            clear_tls_errors()
             raise self._translated(what, error) from None
 
     def _log_in(self) -> _Session:

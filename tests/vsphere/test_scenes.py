@@ -121,6 +121,7 @@ def test_while_vcenter_is_away_nothing_changes(cluster, rounds, caplog):
     names = cluster.simulator.boots()
     cluster.simulator.boots = lambda: names
     cluster.simulator.process.send_signal(signal.SIGKILL)
+    cluster.simulator.process.wait()
     rounds.play(600, healer)
     status = status_of(cluster, WORKER)
     assert (cluster.tainted(), status.returncode) == (set(), 3)
