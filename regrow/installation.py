@@ -25,7 +25,8 @@ if TYPE_CHECKING:
     from functions.admin.answers.machine import ExplainedMachine
     from functions.admin.answers.overview import OfInstallation
 
-_FUNCTION = re.compile(r"regrow-(?P<cluster>.+)-(?P<name>drill|read)")
+_FUNCTION = re.compile(r"regrow-(?P<cluster>.+)-(?P<name>[^-]+)")
+_TAKE_REQUESTS = ("read", "drill")
 _LONGEST_ANSWER_S = 60
 _OTHER_LOGINS = (
     "AWS_DEFAULT_PROFILE",
@@ -320,41 +321,40 @@ def installed_clusters(account: Account) -> dict[str, Installation]:
     The result maps each cluster's name to its installation. For example, a function
     `regrow-prod-drill` shows that Regrow is installed for `prod`.
     """
+    by_cluster: defaultdict[str, dict[str, Any]] = defaultdict(dict)
     with aws_errors(account.profile):
-        paginator = account.reader.get_paginator("list_functions")
-        pages = paginator.paginate()
-        functions = [function for page in pages for function in page["Functions"]]
-    names_by_cluster: defaultdict[str, set[str]] = defaultdict(set)
-    versions, topics, configured = {}, {}, {}
-    wiped = set()
-    all_versions: defaultdict[str, set[str]] = defaultdict(set)
-    for function in functions:
-        variables = function.get("Environment", {}).get("Variables", {})
-        if VERSION_VARIABLE in variables:
-            cluster = function["FunctionName"].removeprefix("regrow-").rpartition("-")[0]
-            all_versions[cluster].add(variables[VERSION_VARIABLE])
-        if match := _FUNCTION.fullmatch(function["FunctionName"]):
-            cluster = match["cluster"]
-            names_by_cluster[cluster].add(match["name"])
-            if variables:
-                versions[cluster] = printable(variables.get(VERSION_VARIABLE, ""))
-                topics[cluster] = variables.get("REGROW_TOPIC_ARN")
-                configured[cluster] = variables
-            elif function.get("Role", "").endswith(f":role/{names.role_of_chalice(cluster)}"):
-                wiped.add(cluster)
+        for page in account.reader.get_paginator("list_functions").paginate():
+            for function in page["Functions"]:
+                if match := _FUNCTION.fullmatch(function["FunctionName"]):
+                    by_cluster[match["cluster"]][match["name"]] = function
     return {
-        cluster: Installation(
-            account,
-            cluster,
-            frozenset(short_names),
-            versions.get(cluster),
-            topics.get(cluster),
-            configured.get(cluster, {}),
-            is_wiped=cluster in wiped and cluster not in configured,
-            has_mixed_versions=len(all_versions[cluster]) > 1,
-        )
-        for cluster, short_names in names_by_cluster.items()
+        cluster: _installation(account, cluster, functions)
+        for cluster, functions in by_cluster.items()
+        if functions.keys() & _TAKE_REQUESTS
     }
+
+
+def _installation(account: Account, cluster: str, functions: Mapping[str, Any]) -> Installation:
+    """Read an installation from Lambda's descriptions of its functions, by their short names."""
+    variables = {
+        name: function.get("Environment", {}).get("Variables", {})
+        for name, function in functions.items()
+    }
+    names_found = [name for name in _TAKE_REQUESTS if name in functions]
+    shown: Mapping[str, str] = next(filter(None, map(variables.get, names_found)), {})
+    roles = [functions[name].get("Role", "") for name in names_found]
+    role_of_chalice = f":role/{names.role_of_chalice(cluster)}"
+    versions = {each[VERSION_VARIABLE] for each in variables.values() if VERSION_VARIABLE in each}
+    return Installation(
+        account,
+        cluster,
+        frozenset(names_found),
+        version=printable(shown.get(VERSION_VARIABLE, "")) if shown else None,
+        topic_arn=shown.get("REGROW_TOPIC_ARN"),
+        variables=shown,
+        is_wiped=not shown and any(role.endswith(role_of_chalice) for role in roles),
+        has_mixed_versions=len(versions) > 1,
+    )
 
 
 def find_installation(account: Account, cluster: str | None) -> Installation | None:
