@@ -28,6 +28,7 @@ from lab.drills.existing_clusters.own_terminating import restore_on_a_terminatin
 from lab.drills.existing_clusters.secure_joins import secure_the_joins
 from lab.drills.existing_clusters.terraform import cluster_with_opentofu, install_with_opentofu
 from lab.drills.helpers import cluster_file
+from lab.drills.helpers.termination_handler import cluster_for_the_handler
 from lab.drills.installing import trial
 from lab.drills.installing.ecr import pull_from_ecr
 from lab.drills.installing.from_nothing import create_use_and_destroy, empty_account
@@ -58,6 +59,7 @@ KINDS = {
             "ten groups move from the Node Termination Handler to Regrow, and scale in meanwhile",
             "four commands are enough, each scale-in is drained, and only Regrow's hooks are left",
             move_from_the_handler,
+            cluster_for_the_handler,
         ),
         ExistingKind(
             "same-address",

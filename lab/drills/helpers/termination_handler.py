@@ -16,6 +16,7 @@ from contextlib import ExitStack, contextmanager
 from pathlib import Path
 from urllib.parse import urlsplit
 
+from lab import plain
 from lab.building.modules import TERMINATION_HANDLER, compiled
 from lab.building.tools import DIE_WITH_US
 from lab.cluster import Cluster, wait_for
@@ -47,6 +48,12 @@ _AS_IN_A_POD = (
     "mount -t tmpfs tmpfs /var/run && mkdir -p /var/run/secrets/kubernetes.io && "
     'ln -s "$1" /var/run/secrets/kubernetes.io/serviceaccount && exec "$2"'
 )
+
+
+def cluster_for_the_handler(name: str, *, delays: str, progress: Progress) -> Cluster:
+    """Compile the handler first, because a world cannot reach Go's module proxy."""
+    compiled(TERMINATION_HANDLER, progress)
+    return plain.up(name, workers=2, delays=delays, progress=progress)
 
 
 @contextmanager
