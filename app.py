@@ -21,7 +21,8 @@ from typing import TYPE_CHECKING, Any
 # version's defaults would apply in place of what the user has chosen, such as `restore = "ask"`.
 if sys.version_info < (3, 15):  # noqa: UP036
     raise RuntimeError(
-        "The upgrade of Regrow is unfinished. If its command has ended, run it again."
+        f"Regrow needs Python 3.15, not 3.{sys.version_info.minor}. In Lambda, this means that "
+        "its upgrade is unfinished. If that command has ended, run it again."
     )
 
 # A cold start makes objects that all stay, so searching them for garbage only costs time.

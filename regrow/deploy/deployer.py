@@ -26,6 +26,7 @@ from regrow.aws.template_files import remediator_body
 from regrow.basics.changes import Action, Change, Kind, Plan, old_and_new
 from regrow.basics.errors import DeploymentError
 from regrow.basics.progress import Say
+from regrow.basics.signals import ending_like_ctrl_c
 from regrow.basics.version import VERSION_VARIABLE, version_of
 from regrow.deploy import chalice_run
 from regrow.deploy.alert_targets import AlertTargets, unconfirmed_reason
@@ -412,7 +413,10 @@ class Deployer:
         # chalice finds the package in the project.
         package = self.package
         try:
-            with changing_runtime(self._previous, self._project, package, say):
+            with (
+                ending_like_ctrl_c(),
+                changing_runtime(self._previous, self._project, package, say),
+            ):
                 chalice_run.deploy(self._project, self._session, say)
         except DeploymentError as refusal:
             limit = _MEMORY_REFUSED.search(str(refusal))

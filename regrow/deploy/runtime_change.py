@@ -47,7 +47,6 @@ def _complete(name: str, project: Project, package: Package, functions: Any, say
     found = functions.get_function_configuration(FunctionName=name)
     has_new_code = base64.b64decode(found["CodeSha256"]).hex() == package.sha256
     if has_new_code and found["Runtime"] != RUNTIME:
-        say(f"giving {name} the runtime {RUNTIME} and the settings that its new code needs")
         # The old variables lack the values that make the new defaults safe for this cluster.
         variables = {"Variables": project.configured()["environment_variables"]}
         update = partial(
@@ -57,4 +56,6 @@ def _complete(name: str, project: Project, package: Package, functions: Any, say
             Environment=variables,
         )
         patiently(update, "ResourceConflictException")
+        # This comes after the update, because it fails if the terminal is closed.
+        say(f"{name} gets the runtime {RUNTIME} and the settings that its new code needs")
         await_active(functions, name)

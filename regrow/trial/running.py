@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import getpass
 import json
-import signal
 import sys
 from collections.abc import Iterator, Sequence
 from contextlib import suppress
@@ -25,6 +24,7 @@ from regrow.aws.preflight import require_checks
 from regrow.aws.quotas import concurrency_checks
 from regrow.basics.advice import follow_up
 from regrow.basics.progress import Progress
+from regrow.basics.signals import ending_like_ctrl_c
 from regrow.basics.tables import aligned
 from regrow.basics.version import own_version
 from regrow.cluster.create.checking import check
@@ -140,11 +140,8 @@ def _private_names(account: Account) -> Iterator[str]:
         yield getpass.getuser()
 
 
+@ending_like_ctrl_c()
 def _play_and_remove(cluster: TrialCluster, scripts: Sequence[Script], report: Report) -> int:
-    for ending in (signal.SIGTERM, signal.SIGHUP):
-        # `nohup` ignores SIGHUP, so that the trial outlasts its terminal.
-        if signal.getsignal(ending) is not signal.SIG_IGN:
-            signal.signal(ending, signal.default_int_handler)
     is_interrupted = False
     try:
         play_all(cluster, scripts, report)
