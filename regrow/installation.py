@@ -182,10 +182,19 @@ class Installation:
         """The same functions without the check of their version, for what stops Regrow."""
         return replace(self, version=None)
 
-    def _refuse_older(self, request: Mapping[str, object]) -> None:
-        """Refuse functions whose answers have other names. A pause is the emergency stop."""
+    def refuse_unfinished_upgrade(self) -> None:
+        """Refuse a plan that promises guards which the functions that act may not have yet."""
+        if self.has_mixed_versions:
+            raise UserMustActError(
+                f"The functions for {self.cluster} have different versions. Finish their upgrade "
+                "first: run `regrow install`, `regrow create` or `regrow deploy` again."
+            )
+        self._refuse_older()
+
+    def _refuse_older(self) -> None:
+        """Refuse functions whose answers have other names."""
         version = self.version
-        if version is None or request["do"] in ("pause", "resume"):
+        if version is None:
             return
         if version in ("", _NEWEST_REFUSED) or is_older(version, than=_NEWEST_REFUSED):
             raise UserMustActError(
@@ -254,7 +263,9 @@ class Installation:
         - NotReadError: AWS did not answer, or the function failed in another way.
         """
         self.refuse_wiped()
-        self._refuse_older(request)
+        # A pause is the emergency stop.
+        if request["do"] not in ("pause", "resume"):
+            self._refuse_older()
         function = names.function(self.cluster, name)
         with aws_errors():
             client = self.account.client("lambda", attempts=1) if only_once else self.account.reader

@@ -40,6 +40,8 @@ def renew(
     from regrow.texts.output import show
 
     installation = target.installation()
+    if not stop:
+        installation.refuse_unfinished_upgrade()
     request = renewal_request([group] if group else [], stop=stop)
     preview: RenewAnswer = installation.read(request | {"dry_run": True})
     if not preview["groups"]:

@@ -1,7 +1,7 @@
 """The defaults that an upgrade changes, and how to keep the old ones.
 
 The remediator's stack has the output `DefaultsRevision`. A release that changes defaults raises it,
-and gives each change a row here. A plan names the rows that are newer than the installed stack.
+and gives each change a row here. A plan names the rows that are newer than the installation.
 """
 
 from __future__ import annotations
@@ -195,7 +195,7 @@ def new_default_notes(previous: PreviousDeployment, chosen: Settings) -> list[st
     """Return the lines for the plan of an upgrade. A new installation gets none."""
     if not previous.functions:
         return []
-    installed = int(previous.outputs.get(REVISION_OUTPUT, 0))
+    installed = 0 if previous.has_old_functions else int(previous.outputs.get(REVISION_OUTPUT, 0))
     lines = [
         f"- {one.change}" + (one.to_keep and f"\n  To keep the old behaviour: {one.to_keep}")
         for one in NEW_DEFAULTS

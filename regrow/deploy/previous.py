@@ -151,6 +151,12 @@ class PreviousDeployment:
         """Whether the functions work, and may admit instance profiles that are not recorded."""
         return bool(self._variables) and RECORD_VARIABLE not in self._variables
 
+    @property
+    def has_old_functions(self) -> bool:
+        """Whether any function still has 0.4.0. The stack cannot tell, as it is upgraded first."""
+        described = self._intact.values()
+        return any(RECORD_VARIABLE not in Configuration.of(one).variables for one in described)
+
     @cached_property
     def secrets_key(self) -> str:
         """The KMS key for new secrets, or an empty string. Written files set only the variable."""

@@ -108,6 +108,7 @@ class Wishes:
 def heal(target: Target, names: Sequence[str], confirmation: Confirmation, wishes: Wishes) -> None:
     """Heal the named groups, or without names all worker groups."""
     installation = target.installation()
+    installation.refuse_unfinished_upgrade()
     previous = read_previous(installation.cluster, target.account.session)
     if API_SERVER not in previous.settings:
         _refuse_without_install(wishes)

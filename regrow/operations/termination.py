@@ -39,6 +39,7 @@ def terminate(
     from regrow.texts.output import show
 
     installation = target.installation()
+    installation.refuse_unfinished_upgrade()
     preview: ActionAnswer = installation.read(request | {"dry_run": True})
     machine = preview["machine"]
     if confirmation.dry_run:

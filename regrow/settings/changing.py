@@ -25,7 +25,6 @@ from regrow.cluster.file.tag_fields import tag_errors
 from regrow.deploy.configuring import limits_changes, settings_changes
 from regrow.deploy.deployed_limits import as_changes
 from regrow.deploy.monitoring.limits import Limit, limits_with, read_limits
-from regrow.deploy.new_defaults import REVISION_OUTPUT
 from regrow.deploy.previous import Origin, PreviousDeployment
 from regrow.deploy.settings import (
     MARK_PODS,
@@ -122,7 +121,7 @@ def _summary(entry: Entry, value: str | None) -> str:
 
 
 def _refuse_older_functions(name: str, previous: PreviousDeployment) -> None:
-    if REVISION_OUTPUT not in previous.outputs:
+    if previous.has_old_functions:
         raise click.ClickException(
             f"The installed functions would stop at this value of {name}. Upgrade them first."
         )

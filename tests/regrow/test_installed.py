@@ -555,11 +555,14 @@ def test_the_command_of_an_alert_stands_in_a_line_of_its_own(functions):
     assert any("put-lifecycle-hook" in line for line in output.splitlines())
 
 
-def with_version(functions, version):
-    variables = {"REGROW_VERSION": version, "REGROW_SECRETS_KEY": "alias/aws/ssm"}
+def with_version(functions, version, **of_others):
+    key = {"REGROW_SECRETS_KEY": "alias/aws/ssm"}
     listed = [
-        {"FunctionName": f"regrow-prod-{name}", "Environment": {"Variables": variables}}
-        for name in ("drill", "read")
+        {
+            "FunctionName": f"regrow-prod-{name}",
+            "Environment": {"Variables": {"REGROW_VERSION": own} | key},
+        }
+        for name, own in ({"drill": version, "read": version} | of_others).items()
     ]
     functions.at[FUNCTIONS] = answer_json({"Functions": listed})
     serve(functions, a_cluster())
@@ -581,3 +584,17 @@ def test_a_pause_works_with_the_functions_of_the_last_release(functions):
     with_version(functions, "0.4.0")
     assert run("pause", "--for", "1h", "--reason", "an outage").exit_code == 0
     assert run("resume").exit_code == 0
+
+
+@pytest.mark.parametrize("command", ["renew", f"drill {ONE}", f"replace {ONE}"])
+def test_no_machine_is_taken_away_until_all_functions_are_upgraded(functions, command):
+    with_version(functions, "0.5.0", remediate="0.4.0")
+    result = run(*command.split(), "--yes")
+    assert result.exit_code == 3
+    assert "Finish their upgrade" in result.output
+    assert not invoked(functions)
+    for stopping in (["renew", "--stop"], ["pause", "--for", "1h", "--reason", "an outage"]):
+        assert run(*stopping).exit_code == 0
+
+    with_version(functions, "0.5.0", remediate="0.5.0")
+    assert run(*command.split(), "--dry-run").exit_code == 0

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 from collections.abc import Iterable
+from contextlib import closing
 from dataclasses import asdict, dataclass
 from pathlib import Path
 from typing import Any
@@ -92,8 +93,10 @@ def create(
     stable_stack(formation, cluster_stack, say, may_vanish=True, watch=first_launch)
     for warning in creation.warnings():
         say(f"Warning: {warning}")
-    if not _carry_out(creation.changes(), say):
-        say(NOTHING_TO_CHANGE)
+    # The generator holds the project's lock while the functions change.
+    with closing(creation.changes()) as changes:
+        if not _carry_out(changes, say):
+            say(NOTHING_TO_CHANGE)
     for note in creation.notes:
         say(note)
     made = _outputs(description, formation, say)

@@ -122,7 +122,7 @@ class Creation:
         unused = unused_backups(self.spec.name, self.session) if is_empty else []
         return [*self.checked.warnings, *unused]
 
-    def changes(self) -> Iterator[Change]:
+    def changes(self) -> Generator[Change]:
         restore = self.restore
         if not self.is_plan and not self.checked.new:
             require_permissions(list(self._needs()), self.session, self.progress.say)
@@ -199,13 +199,17 @@ class Creation:
                     raise
                 yield from self._without_functions(choices, error)
                 return None
+            # The next run would not repeat the notes of an update that fails at a later step.
+            note = say if previous.functions and not self.is_plan else self.notes.append
+            for text in plan.notes:
+                if text != COST:
+                    note(text)
             yield from plan.changes
             stack = names.stack(spec.name)
             if not any(one.kind is Kind.STACK and one.name == stack for one in plan.changes):
                 yield Change.keeping(Kind.STACK, stack)
             if not any(one.kind is Kind.FUNCTIONS for one in plan.changes):
                 yield Change.keeping(Kind.FUNCTIONS)
-            self.notes += (note for note in plan.notes if note != COST)
             if not self.is_plan:
                 self.deployment = functions.verified(deployer, previous, self.progress)
         return deployer

@@ -24,7 +24,7 @@ SAVED = INSTALLED | CREATED | {"REGROW_CONTROL_PLANES": "save"}
 HEALED = SAVED | {"REGROW_CONTROL_PLANES": "heal"}
 OF_WORKERS = {"MARK_PODS", "RENEW_DRAIN_FIRST", "FAST_REPLACE", "REPAIR_FLAPPING"}
 OF_CREATED = {"REHEARSE", "RESTORE", "FREQUENT_SNAPSHOT_S", "SAVE_JOURNALS"}
-RELEASED = SimpleNamespace(functions={"sweep": {}}, outputs={})
+RELEASED = SimpleNamespace(functions={"sweep": {}}, has_old_functions=True)
 
 
 def spec_of(text):

@@ -6,7 +6,7 @@ from functions.domain.policy.policy import RestoreMode
 from functions.settings import Settings
 from regrow.deploy.new_defaults import for_own_control_planes, new_default_notes
 
-RELEASED = SimpleNamespace(functions={"sweep": {}}, outputs={})
+RELEASED = SimpleNamespace(functions={"sweep": {}}, has_old_functions=True)
 INSTALLED = {"REGROW_API_SERVER": "https://10.0.0.1:6443"}
 
 
