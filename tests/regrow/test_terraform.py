@@ -7,7 +7,6 @@ import logging
 import os
 import re
 import subprocess
-import sys
 import zipfile
 from base64 import b64encode
 from dataclasses import replace
@@ -19,8 +18,9 @@ from functions.domain.alerts.urgency import MINIMAL_ALARMS
 from functions.domain.policy.repair_policy import RepairPolicy, repair_policy_of
 from functions.domain.policy.stage_tags import tags_of, tags_to_heal
 from lab.building import opentofu
+from lab.building.checkouts import checkout_of, python_of
 from lab.paths import WorldError
-from regrow import PROJECT
+from lab.releases import RELEASE_0_4
 from regrow.aws.kms_keys import is_readable, stored_secrets
 from regrow.basics.errors import DeploymentError
 from regrow.basics.version import VERSION_VARIABLE, is_older
@@ -45,7 +45,6 @@ TOKEN = "/regrow/prod/kubeconfig/remediate"
 ALLOWED = {"Effect": "Allow", "Action": "*", "Resource": "*"}
 WEBHOOK = "https://ops:PASSWORD@hooks.example.org/alerts"
 PAGER = "https://pager.example.org/PASSWORD"
-RELEASE = "94892b9c"
 SOURCE = "./regrow/terraform-module"
 
 
@@ -283,15 +282,25 @@ def test_written_variables_count_until_the_caller_sets_its_own(aws, tofu):
     assert installed() == (85, 0, None, None, Network())
 
 
+WRITE_IN_RELEASE = f"""
+import dataclasses, pathlib, sys
+from regrow.deploy.packaging.chalice_project import Network
+from regrow.existing.cluster import ApiServer, ExistingCluster
+from regrow.existing.written import write_files
+from regrow.installation import Account
+from tests.model.builders import group
+
+api = ApiServer("https://10.0.0.10:6443", "YQ==")
+groups = (dataclasses.replace(group(), name={GROUP!r}),)
+cluster = ExistingCluster("prod", "v1.34.3", api, groups, (), Network())
+write_files(cluster, Account("us-east-1"), pathlib.Path(sys.argv[1], "regrow"), "ops@example.com")
+"""
+
+
 def write_with_release(folder):
-    release = folder / "release"
-    release.mkdir()
-    archive = subprocess.check_output(["git", "archive", RELEASE], cwd=PROJECT)
-    subprocess.run(["tar", "--extract"], cwd=release, input=archive, check=True)
-    program = (
-        "import pathlib, sys, tests.regrow.test_terraform as t; t.write(pathlib.Path(sys.argv[1]))"
-    )
-    subprocess.run([sys.executable, "-c", program, folder], cwd=release, check=True)
+    """The release builds its package for the Python that runs it, which must be one of its own."""
+    release = checkout_of(RELEASE_0_4)
+    subprocess.run([python_of(release), "-c", WRITE_IN_RELEASE, folder], cwd=release, check=True)
 
 
 def is_ever_repaired(aws, tofu):
