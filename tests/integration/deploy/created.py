@@ -5,6 +5,9 @@ from __future__ import annotations
 import json
 from typing import Any
 
+import boto3
+
+from functions.domain.objects.resources import VERSION_TAG
 from regrow.aws import image_features
 from regrow.basics.progress import Progress
 from regrow.cluster.create.creating import Created, create
@@ -29,6 +32,15 @@ def described(site: Site, name: str, **more: Any) -> ClusterSpec:
     return parse_spec(
         {"name": name, "image": site.image(), "workers": {"worker": {}, "batch": SPOT}, **more}
     )
+
+
+def shortest_file(folder):
+    ec2, tags = boto3.client("ec2"), {VERSION_TAG: "v1.36.3", **image_features.TAGS}
+    image = ec2.register_image(Name="mine")["ImageId"]
+    ec2.create_tags(Resources=[image], Tags=[{"Key": k, "Value": v} for k, v in tags.items()])
+    file = folder / "mine.toml"
+    file.write_text(f'name = "mine"\nimage = "{image}"\n[workers.worker]\ncount = 1\n')
+    return file
 
 
 def made(site: Site, description: ClusterSpec, progress: Progress | None = None) -> Created:

@@ -15,8 +15,8 @@ from regrow.basics.version import VERSION_VARIABLE
 from regrow.deploy.packaging.chalice_project import RECORD_VARIABLE
 from regrow.deploy.packaging.runtimes import RUNTIME
 from tests.integration.deploy.computer import CHECKOUT, computer, copy_of_regrow
+from tests.integration.deploy.created import shortest_file
 from tests.integration.deploy.recorded import Recorded, recorded
-from tests.integration.deploy.test_upgrade_of_created import shortest_file
 
 OLD_PYTHON = "3.11"
 OLD_RUNTIME = f"python{OLD_PYTHON}"

@@ -5,24 +5,15 @@ import json
 import boto3
 import pytest
 
-from functions.domain.objects.resources import SURVIVE_ZONES_TAG, VERSION_TAG
+from functions.domain.objects.resources import SURVIVE_ZONES_TAG
 from lab.releases import RELEASE_0_4
-from regrow.aws import image_features
 from tests.integration.deploy.computer import computer, copy_of_regrow
+from tests.integration.deploy.created import shortest_file
 from tests.integration.deploy.installer import Installer, decisions
 from tests.integration.deploy.recorded import recorded
 
 pytestmark = pytest.mark.before_release
 GROUPS = ["regrow-mine-control-plane", "regrow-mine-worker"]
-
-
-def shortest_file(folder):
-    ec2, tags = boto3.client("ec2"), {VERSION_TAG: "v1.36.3", **image_features.TAGS}
-    image = ec2.register_image(Name="mine")["ImageId"]
-    ec2.create_tags(Resources=[image], Tags=[{"Key": k, "Value": v} for k, v in tags.items()])
-    file = folder / "mine.toml"
-    file.write_text(f'name = "mine"\nimage = "{image}"\n[workers.worker]\ncount = 1\n')
-    return file
 
 
 def groups():
