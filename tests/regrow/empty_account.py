@@ -19,6 +19,7 @@ from moto.core import DEFAULT_ACCOUNT_ID
 from moto.core.responses import ActionResult
 from moto.ec2.models import ec2_backends
 
+from regrow.basics.version import VERSION_VARIABLE, own_version
 from regrow.cli import main
 from tests.regrow.kubernetes_server import Objects, kubernetes_server
 
@@ -126,7 +127,7 @@ def install_functions(cluster, **settings):
             Role=role["Role"]["Arn"],
             Handler="app.read",
             Code={"ZipFile": code.getvalue()},
-            Environment={"Variables": settings},
+            Environment={"Variables": {VERSION_VARIABLE: own_version(), **settings}},
         )
 
 
