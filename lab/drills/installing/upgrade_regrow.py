@@ -13,13 +13,14 @@ from lab.building.checkouts import checkout_of
 from lab.cluster import Cluster, create_again, wait_for
 from lab.drills.context import DrillContext, DrillResult
 from lab.drills.helpers import setup
-from lab.drills.helpers.actions import change_template, invoke_drill, suspended
+from lab.drills.helpers.actions import change_template, invoke_drill, rules_disabled, suspended
 from lab.drills.helpers.many_nodes import instances
 from lab.drills.helpers.quorum_outage import regrow
 from lab.drills.installing.secrets_key import move_to_a_key
 from lab.paths import CHECKOUT, CODE_TAG, VERSION_TAG
 from lab.progress import Progress
 from lab.releases import RELEASED
+from regrow.aws import names
 from regrow.checks.findings import REPLICAS, Finding, before_kill, judge_none
 
 
@@ -33,7 +34,7 @@ def upgrade(drill: DrillContext) -> DrillResult:
     cluster = drill.cluster
     released = checkout_of(RELEASED)
     drill.show(f"deploying {RELEASED}, the released version")
-    _deploy(cluster, released)
+    _downgrade(cluster, released)
     try:
         tags = {VERSION_TAG: cluster.kubernetes, CODE_TAG: str(released)}
         with workers_image(cluster, f"regrow-{RELEASED}", tags) as use_image:
@@ -54,7 +55,7 @@ def upgrade(drill: DrillContext) -> DrillResult:
         def go_back() -> None:
             """Deploy the released version over this checkout's version."""
             drill.show(f"going back to {RELEASED}")
-            _deploy(cluster, released)
+            _downgrade(cluster, released)
 
         newest = _launched_last(cluster, list(members))
         oldest = next(machine for machine in members if machine != newest)
@@ -117,6 +118,16 @@ def _deploy(cluster: Cluster, checkout: Path) -> None:
     """Deploy the version of Regrow in this checkout, without showing the progress."""
     silent = Progress(io.StringIO())
     create_again(cluster, silent, checkout)
+
+
+def _downgrade(cluster: Cluster, released: Path) -> None:
+    """Deploy the released version while no sweep starts.
+
+    It removes the newer permissions before it replaces the functions. A newer sweep in between
+    would be denied the record of the open incident.
+    """
+    with rules_disabled(cluster, [f"{names.function(cluster.name, 'sweep')}-event"]):
+        _deploy(cluster, released)
 
 
 def _lose(
