@@ -11,6 +11,7 @@ from lab.cluster import Cluster, create, create_again, description_file
 from lab.drills.context import DrillContext, DrillResult
 from lab.drills.helpers.actions import configured
 from lab.drills.helpers.quorum_outage import regrow
+from lab.drills.helpers.restore_setup import await_regular_snapshot
 from lab.paths import CHECKOUT
 from lab.progress import Progress
 from regrow.aws import names
@@ -26,6 +27,8 @@ def disable_the_key(drill: DrillContext) -> DrillResult:
     cluster = drill.cluster
     victim = min(cluster.members()[0])
     others = drill.witness.nodes.keys() - {victim}
+    # A young cluster could not save its CAs without the key, and `status` would report that first.
+    await_regular_snapshot(cluster)
     deadline = {"REGROW_JOIN_DEADLINE_S": str(JOIN_DEADLINE_S)}
     with configured(cluster, ("remediate", "mint", "sweep"), deadline):
         # Warm functions still have their credentials.
