@@ -11,9 +11,12 @@ MISSING_S = 180.0
 
 _FINAL = re.compile(
     r"\((Invalid|BadRequest|Forbidden|RequestEntityTooLarge)\)|\bis invalid\b|denied the request"
-    r"|failed to create typed patch object|error (parsing|validating)|unable to decode"
+    r"|failed to create typed patch object|error parsing|unable to decode"
     r"|resource name may not be empty|cannot use generate name|no objects passed"
+    r"|ValidationError\(|\b(apiVersion|kind) (not set|isn't string type)|duplicate key:"
+    r"|invalid object to validate|unexpected GroupVersion string"
 )
+"""The words "error validating" are not enough, because kubectl also says them of a silent API."""
 _OLD_KIND = re.compile(r'no matches for kind "[^"]*" in version "[^".]*"')
 """Only Kubernetes' own API groups have no dot, so no CustomResourceDefinition can add this kind."""
 _MISSING = re.compile(
@@ -21,8 +24,8 @@ _MISSING = re.compile(
     r"|no PriorityClass with name|could not find the requested resource"
 )
 _OF_THE_API = re.compile(
-    r"failed calling webhook|failed to download openapi|not yet ready to handle request"
-    r'|User "[^"]*" cannot'
+    r'failed calling webhook|not yet ready to handle request|User "[^"]*" cannot'
+    r"|status unknown for quota|error enforcing limit ranges"
 )
 """These may stand in a line that looks final. An API server that starts knows no roles yet."""
 

@@ -24,6 +24,8 @@ NO_KIND = (
     'error: resource mapping not found for name: "a" namespace: "" from "the manifest": no matches '
     'for kind "Issuer" in version "example.org/v1"\nensure CRDs are installed first'
 )
+VALIDATING = 'error: error validating "the manifest": error validating data:'
+FORBIDDEN = 'Error from server (Forbidden): pods "a" is forbidden:'
 NO_WEBHOOK = (
     'Error from server (InternalError): Internal error occurred: failed calling webhook "a.b.c": '
     "connect: connection refused"
@@ -256,7 +258,19 @@ def test_a_removed_manifest_is_reported_and_applied_again_if_it_returns(tmp_path
         ('Error from server (NotFound): namespaces "a" not found', MISSING_S),
         ('Error from server (Forbidden): pods "a" …: serviceaccount "b" not found', MISSING_S),
         (NO_WEBHOOK, API_S),
-        ('error: error validating "a": failed to download openapi: connection refused', API_S),
+        (f"{VALIDATING} [apiVersion not set, kind not set]", 0),
+        (f"{VALIDATING} kind isn't string type", 0),
+        (f"{VALIDATING} invalid object to validate", 0),
+        (f"{VALIDATING} unexpected GroupVersion string: a/b/c", 0),
+        (f"{VALIDATING} duplicate key: app", 0),
+        (f'{VALIDATING} ValidationError(Pod): unknown field "a" in io.k8s.api.core.v1.Pod', 0),
+        (f"{VALIDATING} failed to download openapi: connection refused", API_S),
+        (f'{VALIDATING} Get "https://api/openapi/v2": context deadline exceeded', API_S),
+        (f"{VALIDATING} failed to check CRD: failed to list CRDs: unexpected EOF", API_S),
+        (f"{VALIDATING} the server is currently unable to handle the request", API_S),
+        (f"{FORBIDDEN} exceeded quota: b, requested: pods=1, used: pods=1, limited: pods=1", 0),
+        (f"{FORBIDDEN} status unknown for quota: b, resources: pods", API_S),
+        (f"{FORBIDDEN} … because there was an error enforcing limit ranges", API_S),
         ('Error from server (Forbidden): User "kubernetes-admin" cannot patch resource', API_S),
         ("Error from server: etcdserver: request timed out", API_S),
     ],
