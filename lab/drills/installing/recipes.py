@@ -50,7 +50,8 @@ def follow_the_manual(file: Path, programs: Path, environment: Mapping[str, str]
 def use_the_recipes(drill: ExistingDrill) -> None:
     cluster, kubectl = drill.cluster, drill.cluster.kubectl
     version = cluster.kubernetes.removeprefix("v")
-    type_command(drill, "init", NAME, "--kubernetes", version)
+    # With three control planes, nine machines and their add-ons would starve etcd on two CPUs.
+    type_command(drill, "init", NAME, "--kubernetes", version, "--control-planes", "1")
     follow_the_manual(
         Path(cluster.environment["HOME"], FILE), cluster.programs, cluster.environment
     )
