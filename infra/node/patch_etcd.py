@@ -22,7 +22,7 @@ from .base.upgrade_lock import upgrade_lock
 from .etcd_data.etcd_members import Etcd
 from .image.packages import INSTALL_S, pulled_images
 from .image.requirements import COMMAND_S
-from .upgrade_control_plane import OWN_API, end_api_server, prepare_etcd_restart
+from .upgrade_control_plane import OWN_API, end_api_server, prepare_etcd_restart, require_ready_api
 
 PATCHED = "3.6.16"
 PREVIOUS = STATE_FOLDER / "previous-etcd-image"
@@ -75,6 +75,8 @@ class Patch:
             self.previous.unlink()
             raise NodeError(f"{image} did not start, so the old one is back: {problem}") from None
         retry_until(lambda: _require_mirror_pod(name, image), self.within_s)
+        # If etcd was away for long, the kubelet restarts the API server, which answers as it ends.
+        retry_until(require_ready_api, self.within_s)
 
     def _patched_member(self) -> str:
         """Return the name of this machine's member, or raise NodeError if it lacks the patch."""

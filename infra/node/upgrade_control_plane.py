@@ -58,6 +58,10 @@ def end_api_server() -> None:
     processes.end(StaticPods().processes_of(API_SERVER).__contains__, grace_s=3.0)
 
 
+def require_ready_api() -> None:
+    run([*OWN_API, "get", "--raw=/readyz"], timeout_s=COMMAND_S)
+
+
 def prepare_etcd_restart(etcd: Etcd, end_api_server: Callable[[], None], within_s: float) -> None:
     """Wait until etcd can spare this member, and send the API server's clients to the others.
 
@@ -68,7 +72,7 @@ def prepare_etcd_restart(etcd: Etcd, end_api_server: Callable[[], None], within_
         return
     print("restarting the API server, so that its clients use the others", flush=True)
     end_api_server()
-    retry_until(lambda: run([*OWN_API, "get", "--raw=/readyz"], timeout_s=COMMAND_S), within_s)
+    retry_until(require_ready_api, within_s)
     retry_until(lambda: all_members(etcd), within_s)
 
 
@@ -139,7 +143,7 @@ class Upgrade:
 
     def _require_new_api(self) -> None:
         """kubeadm only waits until the pod runs."""
-        run([*OWN_API, "get", "--raw=/readyz"], timeout_s=COMMAND_S)
+        require_ready_api()
         answer = json.loads(run([*OWN_API, "get", "--raw=/version"], timeout_s=COMMAND_S))
         if answer["gitVersion"] != f"v{self.wanted.kubernetes}":
             raise NodeError(f"the API server still has {answer['gitVersion']}")

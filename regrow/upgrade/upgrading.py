@@ -11,6 +11,7 @@ from functions.admin.cluster_health import health_of
 from functions.domain.machine.pause_settings import UPGRADE_PAUSE_REASON
 from infra.node.patch_etcd import PATCHED
 from regrow.aws.shell import ScriptError
+from regrow.aws.waiting import GaveUpError, wait_for
 from regrow.basics.advice import follow_up
 from regrow.basics.errors import DeploymentError
 from regrow.basics.progress import Say
@@ -41,6 +42,7 @@ class Upgrade:
     control_planes: ControlPlanes
     templates: LaunchTemplates
     say: Say
+    api_within_s: float = 300.0
 
     def plan(self) -> str:
         """Change nothing. Raise DeploymentError if the upgrade must not run."""
@@ -124,7 +126,7 @@ class Upgrade:
         with self._restarting(machine, target, found):
             self.say(f"taking etcd on {machine.id} to {PATCHED}")
             self.control_planes.patch_etcd(machine.id)
-        found = self.control_planes.read()
+        found = self._read_after_restart()
         if any(one.id == machine.id for one in with_old_etcd(target, found)):
             raise DeploymentError(f"{machine.id} reports success, but does not run etcd {PATCHED}")
         return found
@@ -136,10 +138,23 @@ class Upgrade:
         with self._restarting(machine, target, found):
             self.say(f"upgrading {machine.id} from {machine.api} to {target}")
             self.control_planes.upgrade(machine.id, target)
-        found = self.control_planes.read()
+        found = self._read_after_restart()
         if any(one.id == machine.id for one in remaining(target, found)):
             raise DeploymentError(f"{machine.id} reports success, but does not run {target}")
         return found
+
+    def _read_after_restart(self) -> list[ControlPlane]:
+        """Wait for silent API servers. If one stays silent, `_restarting` refuses the next step."""
+
+        def if_all_answer() -> list[ControlPlane] | None:
+            found = self.control_planes.read()
+            return found if all(one.configured for one in found) else None
+
+        try:
+            return wait_for("each API server", if_all_answer, self.say, self.api_within_s)
+        except GaveUpError as error:
+            self.say(str(error))
+            return self.control_planes.read()
 
     @contextmanager
     def _restarting(

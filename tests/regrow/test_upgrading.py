@@ -47,6 +47,9 @@ class Model:
     fails: tuple[str, str] = ("", "")
     """A machine, and whether it fails in its `etcd`, its `checks` or in `kubeadm`."""
     at_each_step: Callable[[], None] = lambda: None
+    silent_after: tuple[str, int] = ("", 0)
+    """A step, and for how many readings after it the API server of i-a does not answer."""
+    api_within_s: float = 0
 
     def __post_init__(self) -> None:
         self.machines = {name: ControlPlane(name, OLD, OLD) for name in ("i-a", "i-b", "i-c")}
@@ -57,7 +60,7 @@ class Model:
         account = Account("us-east-1", login=ACCOUNT)
         installation = Installation(account, CLUSTER, frozenset({"drill", "read"}))
         ports = cast(ControlPlanes, self), cast(LaunchTemplates, self)
-        return Upgrade(installation, *ports, lambda _: self.at_each_step())
+        return Upgrade(installation, *ports, lambda _: self.at_each_step(), self.api_within_s)
 
     def run(self) -> dict[str, Any]:
         steps = self.steps()
@@ -82,7 +85,12 @@ class Model:
         self._did("templates")
 
     def read(self) -> list[ControlPlane]:
-        return list(self.machines.values())
+        found = dict(self.machines)
+        step, readings = self.silent_after
+        if step in self.done and readings:
+            self.silent_after = (step, readings - 1)
+            found["i-a"] = replace(found["i-a"], configured=None)
+        return list(found.values())
 
     def take_snapshot(self, _: str) -> str:
         self._did("snapshot")
@@ -157,6 +165,25 @@ def test_an_upgrade_skips_no_minor_version_and_never_goes_back(running, target, 
     found = [ControlPlane("i-a", version(one), OLD) for one in running.split()]
     refused = refusal(version(target), found)
     assert reason in (refused or "") if reason else refused is None
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("step", ["etcd of i-a", "i-a"])
+def test_an_upgrade_waits_for_an_api_server_that_restarts_after_its_step(model, step):
+    model.with_etcd(8, 8, 8)
+    model.silent_after, model.api_within_s = (step, 2), 60
+    assert model.run()["kubernetes"] == "1.37.3"
+    assert model.silent_after == (step, 0)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("step", ["etcd of i-a", "i-a"])
+def test_no_other_control_plane_restarts_if_that_api_server_stays_silent(model, step):
+    model.with_etcd(8, 8, 8)
+    model.silent_after = (step, 1000)
+    with pytest.raises(DeploymentError, match="i-a does not answer, so that of i-b must not"):
+        model.run()
+    assert model.done[-1] == step
 
 
 def test_there_is_no_way_back_once_kubeadm_may_have_upgraded_etcd(model):

@@ -17,7 +17,9 @@ NEW = OLD.replace("3.6.8", PATCHED)
 PROGRAMS = {
     "ctr": "cat pulled",
     "crictl": '[ ! -e no-registry ] && echo "$2" >> pulled',
-    "kubectl": "[ -e no-mirror-pod ] || sed -n 's/.*image: //p' etcd.yaml",
+    "kubectl": """
+        case "$*" in *readyz*) if [ -e api-ends -a -e previous ]; then echo ending; exit 1; fi; esac
+        [ -e no-mirror-pod ] || sed -n 's/.*image: //p' etcd.yaml""",
 }
 
 
@@ -52,6 +54,7 @@ def patch(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Patch:
         ("no-third", "i-f0 is not a healthy voter", OLD),
         ("no-start", "did not start, so the old one is back", OLD),
         ("no-mirror-pod", "still shows the old pod", NEW),
+        ("api-ends", "ending", NEW),
     ],
 )
 def test_a_failure_leaves_a_member_that_runs_and_a_second_run_finishes(
