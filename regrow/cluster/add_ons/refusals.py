@@ -4,6 +4,8 @@ from __future__ import annotations
 
 import re
 
+from infra.node.add_ons import LONGEST_ERRORS
+
 API_S = 600.0
 """For everything that says nothing about the manifest, such as a reboot or a silent webhook."""
 MISSING_S = 180.0
@@ -25,7 +27,7 @@ _MISSING = re.compile(
 )
 _OF_THE_API = re.compile(
     r'failed calling webhook|not yet ready to handle request|User "[^"]*" cannot'
-    r"|status unknown for quota|error enforcing limit ranges"
+    r"|status unknown for quota|etcdserver: request timed out|context deadline exceeded"
 )
 """These may stand in a line that looks final. An API server that starts knows no roles yet."""
 
@@ -33,7 +35,11 @@ _OF_THE_API = re.compile(
 def patience_s(errors: str) -> float:
     """Return 0 if Kubernetes has refused an object for good. `errors` is kubectl's output."""
     patience = API_S
-    for line in errors.splitlines():
+    lines = errors.splitlines()
+    if len(errors) >= LONGEST_ERRORS and len(lines) > 1:
+        # The last line is cut, and may have lost the words that say that its cause will pass.
+        lines.pop()
+    for line in lines:
         if _OF_THE_API.search(line):
             continue
         is_missing = _MISSING.search(line)

@@ -11,6 +11,7 @@ from typing import Any
 import pytest
 from botocore.exceptions import ClientError
 
+from infra.node.add_ons import LONGEST_ERRORS
 from regrow.aws.template_files import CLUSTER, resources
 from regrow.basics.errors import DeploymentError
 from regrow.cluster.add_ons.applying import Applier, planned_changes, record_new_cluster
@@ -270,10 +271,17 @@ def test_a_removed_manifest_is_reported_and_applied_again_if_it_returns(tmp_path
         (f"{VALIDATING} the server is currently unable to handle the request", API_S),
         (f"{FORBIDDEN} exceeded quota: b, requested: pods=1, used: pods=1, limited: pods=1", 0),
         (f"{FORBIDDEN} status unknown for quota: b, resources: pods", API_S),
-        (f"{FORBIDDEN} … because there was an error enforcing limit ranges", API_S),
+        (f"{FORBIDDEN} etcdserver: request timed out", API_S),
         ('Error from server (Forbidden): User "kubernetes-admin" cannot patch resource', API_S),
         ("Error from server: etcdserver: request timed out", API_S),
     ],
 )
 def test_only_what_kubernetes_says_about_an_object_is_final(errors, patience):
     assert patience_s(errors) == patience
+
+
+@pytest.mark.parametrize(("cause", "patience"), [("status unknown for quota", API_S), ("no", 0)])
+def test_the_cut_of_a_long_output_makes_no_refusal_final(cause, patience):
+    for name_length in range(100):
+        line = f"{FORBIDDEN} {'a' * name_length} {cause}\n"
+        assert patience_s((line * 100)[:LONGEST_ERRORS]) == patience
