@@ -77,6 +77,7 @@ class Patch:
         retry_until(lambda: _require_mirror_pod(name, image), self.within_s)
         # If etcd was away for long, the kubelet restarts the API server, which answers as it ends.
         retry_until(require_ready_api, self.within_s)
+        retry_until(lambda: _require_ready_node(name), self.within_s)
 
     def _patched_member(self) -> str:
         """Return the name of this machine's member, or raise NodeError if it lacks the patch."""
@@ -93,6 +94,12 @@ def _require_mirror_pod(node: str, image: str) -> None:
     options = ["--namespace=kube-system", "--request-timeout=10s"]
     if run([*OWN_API, *get, *options], timeout_s=COMMAND_S).strip() != image:
         raise NodeError("the API server still shows the old pod of etcd")
+
+
+def _require_ready_node(node: str) -> None:
+    """The kubelet may have missed its Lease, and kubeadm needs each control plane Ready."""
+    wait = ["wait", "--for=condition=Ready", f"node/{node}", "--timeout=10s"]
+    run([*OWN_API, *wait], timeout_s=COMMAND_S)
 
 
 def _image_in(file: Path) -> str:

@@ -5,6 +5,7 @@ from __future__ import annotations
 import json
 import shlex
 from collections import Counter
+from collections.abc import Sequence
 from dataclasses import dataclass
 from datetime import UTC, datetime
 from typing import Any
@@ -44,6 +45,13 @@ echo "$(cut -d' ' -f1 {UNFINISHED} 2>/dev/null)"
 echo "$(cat {PREVIOUS} {ETCD_MANIFEST} 2>/dev/null | grep -m1 '^[ -]*image:')"
 """
 _KUBELETS = "--output=jsonpath={.items[*].status.nodeInfo.kubeletVersion}"
+_REQUEST_TIMEOUT = "--request-timeout=10s"
+
+
+def repeated(command: Sequence[str], pauses_s: Sequence[int] = (2, 4, 8, 16)) -> str:
+    """Return a script that runs the command again after each pause, until it succeeds."""
+    once = shlex.join(command)
+    return " || ".join([once, *(f"{{ sleep {pause_s}; {once}; }}" for pause_s in pauses_s)])
 
 
 @dataclass(frozen=True)
@@ -112,11 +120,12 @@ class ControlPlanes:
     def delete_approval_binding(self, instance_id: str) -> None:
         """Regrow skips the phase that creates it, but the operator may have run kubeadm too."""
         delete = ["delete", "clusterrolebinding", APPROVAL_BINDING, "--ignore-not-found"]
-        self._run(instance_id, shlex.join([*OWN_API, *delete]))
+        self._run(instance_id, repeated([*OWN_API, *delete, _REQUEST_TIMEOUT]))
 
     def kubelets(self) -> dict[str, int]:
         """Count the Nodes of each version."""
-        listed = self._run(self._ids()[0], shlex.join([*OWN_API, "get", "nodes", _KUBELETS]))
+        get = [*OWN_API, "get", "nodes", _KUBELETS, _REQUEST_TIMEOUT]
+        listed = self._run(self._ids()[0], repeated(get))
         return Counter(printable(version).removeprefix("v") for version in listed.split())
 
     def _run(self, instance_id: str, script: str) -> str:

@@ -54,7 +54,7 @@ class Upgrade:
         target, images, changes = self.templates.plan()
         # Functions that cannot renew must show up before anything changes.
         read_patiently(self.installation, renewal_request(stop=True) | {"dry_run": True})
-        found = self._checked(target)
+        found = self._checked(target, self.control_planes.read())
         steps = [f"{image[0].upper()}{image[1:]}." for image in images]
         steps += _steps_in_place(target, found)
         listed = "".join(f"\n     {change}" for change in changes)
@@ -70,7 +70,7 @@ class Upgrade:
     def carry_out(self) -> Upgraded:
         target = self.templates.get_images()
         # Building an image takes minutes, and decides the patch version.
-        found = self._checked(target)
+        found = self._checked(target, self._read_patiently())
         if not has_begun(target, found):
             self.say("taking a snapshot of etcd")
             self.say(f"the snapshot is {self.control_planes.take_snapshot(found[0].id)}")
@@ -101,9 +101,8 @@ class Upgrade:
         kubelets = self.control_planes.kubelets()
         return {"cluster": self.installation.cluster, "kubernetes": str(target), "nodes": kubelets}
 
-    def _checked(self, target: Version) -> list[ControlPlane]:
+    def _checked(self, target: Version, found: list[ControlPlane]) -> list[ControlPlane]:
         """A cluster in the middle of an upgrade is not healthy, and only the upgrade helps it."""
-        found = self.control_planes.read()
         if reason := refusal(target, found):
             raise DeploymentError(reason)
         overview = self._overview()
@@ -126,7 +125,7 @@ class Upgrade:
         with self._restarting(machine, target, found):
             self.say(f"taking etcd on {machine.id} to {PATCHED}")
             self.control_planes.patch_etcd(machine.id)
-        found = self._read_after_restart()
+        found = self._read_patiently()
         if any(one.id == machine.id for one in with_old_etcd(target, found)):
             raise DeploymentError(f"{machine.id} reports success, but does not run etcd {PATCHED}")
         return found
@@ -138,31 +137,34 @@ class Upgrade:
         with self._restarting(machine, target, found):
             self.say(f"upgrading {machine.id} from {machine.api} to {target}")
             self.control_planes.upgrade(machine.id, target)
-        found = self._read_after_restart()
+        found = self._read_patiently()
         if any(one.id == machine.id for one in remaining(target, found)):
             raise DeploymentError(f"{machine.id} reports success, but does not run {target}")
         return found
 
-    def _read_after_restart(self) -> list[ControlPlane]:
-        """Wait for silent API servers. If one stays silent, `_restarting` refuses the next step."""
+    def _read_patiently(self) -> list[ControlPlane]:
+        """Give silent API servers time to start, unless kubeadm must finish its work first."""
 
-        def if_all_answer() -> list[ControlPlane] | None:
+        def if_settled() -> list[ControlPlane] | None:
             found = self.control_planes.read()
-            return found if all(one.configured for one in found) else None
+            return found if any(one.unfinished for one in found) or not _silent(found) else None
 
         try:
-            return wait_for("each API server", if_all_answer, self.say, self.api_within_s)
+            return wait_for("each API server", if_settled, self.say, self.api_within_s)
         except GaveUpError as error:
-            self.say(str(error))
-            return self.control_planes.read()
+            found = self.control_planes.read()
+            self.say(f"{error}. Silent: {', '.join(_silent(found)) or 'none'}")
+            return found
 
     @contextmanager
     def _restarting(
         self, machine: ControlPlane, target: Version, found: Sequence[ControlPlane]
     ) -> Iterator[None]:
         """Pause Regrow. If the block's job fails before kubeadm has begun, end the pause."""
-        silent = [one.id for one in found if one.configured is None and one != machine]
+        silent = [name for name in _silent(found) if name != machine.id]
         if silent and not machine.unfinished:
+            if not has_begun(target, found):
+                self._resume()
             raise DeploymentError(
                 f"the API server of {', '.join(silent)} does not answer, so that of {machine.id} "
                 "must not restart"
@@ -204,6 +206,10 @@ class Upgrade:
         if overview["pauses"] is None:
             raise DeploymentError("Regrow cannot read its table, so its pauses are not known")
         return overview
+
+
+def _silent(found: Sequence[ControlPlane]) -> list[str]:
+    return [one.id for one in found if one.configured is None]
 
 
 def _steps_in_place(target: Version, found: Sequence[ControlPlane]) -> Iterator[str]:

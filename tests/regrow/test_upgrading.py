@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import subprocess
 from collections.abc import Callable
 from dataclasses import dataclass, field, replace
 from itertools import count
@@ -15,7 +16,7 @@ from regrow.aws.shell import ScriptError
 from regrow.basics.errors import DeploymentError
 from regrow.cluster.images.versions import Version
 from regrow.installation import Account, Installation
-from regrow.upgrade.control_planes import ControlPlanes
+from regrow.upgrade.control_planes import ControlPlanes, repeated
 from regrow.upgrade.launch_templates import LaunchTemplates
 from regrow.upgrade.upgrading import Upgrade
 from regrow.upgrade.versions import ControlPlane, refusal
@@ -183,7 +184,27 @@ def test_no_other_control_plane_restarts_if_that_api_server_stays_silent(model, 
     model.silent_after = (step, 1000)
     with pytest.raises(DeploymentError, match="i-a does not answer, so that of i-b must not"):
         model.run()
-    assert model.done[-1] == step
+    is_paused = step == "i-a"
+    assert model.done[model.done.index(step) + 1 :] == ([] if is_paused else ["resume"])
+    assert bool(model.world.pauses) == is_paused
+
+
+@pytest.mark.slow
+def test_a_second_run_waits_for_an_api_server_that_still_restarts(model):
+    model.fails = ("i-b", "checks")
+    with pytest.raises(DeploymentError, match="failed on i-b"):
+        model.run()
+    model.fails, model.silent_after, model.api_within_s = ("", ""), ("i-a", 3), 60
+    model.run()
+    assert model.done == WHOLE
+
+
+@pytest.mark.parametrize(("failures", "exit_code"), [(2, 0), (3, 1)])
+def test_a_call_of_kubectl_is_repeated_until_it_succeeds(tmp_path, failures, exit_code):
+    command = ["sh", "-c", f'echo >> calls; [ "$(wc -l < calls)" -gt {failures} ] && echo done']
+    script = repeated(command, pauses_s=(0, 0))
+    ended = subprocess.run(["sh", "-c", script], cwd=tmp_path, capture_output=True, check=False)
+    assert (ended.returncode, ended.stdout) == (exit_code, b"" if exit_code else b"done\n")
 
 
 def test_there_is_no_way_back_once_kubeadm_may_have_upgraded_etcd(model):

@@ -19,6 +19,7 @@ PROGRAMS = {
     "crictl": '[ ! -e no-registry ] && echo "$2" >> pulled',
     "kubectl": """
         case "$*" in *readyz*) if [ -e api-ends -a -e previous ]; then echo ending; exit 1; fi; esac
+        case "$*" in *node/*) if [ -e not-ready ]; then echo timed out; exit 1; fi; esac
         [ -e no-mirror-pod ] || sed -n 's/.*image: //p' etcd.yaml""",
 }
 
@@ -55,6 +56,7 @@ def patch(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Patch:
         ("no-start", "did not start, so the old one is back", OLD),
         ("no-mirror-pod", "still shows the old pod", NEW),
         ("api-ends", "ending", NEW),
+        ("not-ready", "timed out", NEW),
     ],
 )
 def test_a_failure_leaves_a_member_that_runs_and_a_second_run_finishes(
