@@ -33,6 +33,15 @@ UP_WITHIN_S = 300.0
 RESTORES = commands(CHECKOUT / "docs/runbooks/etcd.md", "etcdutl snapshot")
 RESTORES = [command for command in RESTORES if " restore " in command]
 """The run-book's own commands: for a control plane that is left, and for new ones."""
+_GIVEN_PORTS: set[int] = set()
+
+
+def new_url() -> str:
+    """Return a URL whose port no member has had. The kernel counts a stopped one's port as free."""
+    while (port := free_ports(1)[0]) in _GIVEN_PORTS:
+        pass
+    _GIVEN_PORTS.add(port)
+    return f"https://{HOST}:{port}"
 
 
 def write_pki(folder: Path) -> Path:
@@ -97,13 +106,7 @@ class Members:
     processes: dict[str, Process] = field(default_factory=dict)
 
     def _choose_ports(self, name: str) -> None:
-        """Give the member two free ports that no other member has, running or not."""
-        taken = {
-            url for other in self.processes.values() for url in (other.client_url, other.peer_url)
-        }
-        urls = [f"https://{HOST}:{port}" for port in free_ports(len(taken) + 2)]
-        first, second, *_ = (url for url in urls if url not in taken)
-        self.processes[name] = Process(name, first, second)
+        self.processes[name] = Process(name, new_url(), new_url())
 
     def found(self, *names: str, **settings: str) -> None:
         """Start a new cluster with these members."""

@@ -31,7 +31,7 @@ from infra.node.etcd_data.restore_record import RecordFile, Request
 from infra.node.etcd_data.restored_etcd import KUBE_SYSTEM
 from infra.node.etcd_data.stored_snapshot import ROOT_CA
 from infra.node.joining.replacement import Replacement
-from lab.light.servers import free_ports
+from tests.integration.node.etcd_members import new_url
 
 MACHINE = Machine(Identity("i-1", "us-east-1a", "us-east-1", "127.0.0.1"), Image(), "drill", "a:1")
 CHANGES = {"os.rename", "os.rmdir", "os.kill", "shutil.rmtree", "subprocess.Popen"}
@@ -76,7 +76,7 @@ class Plane:
         shutil.copytree(pki, self.pods.pki / "etcd")
         shutil.copy(pki / "healthcheck-client.key", self.pods.pki / "etcd/peer.key")
         shutil.copy(pki / "ca.crt", self.pods.pki)
-        self.client_url, self.peer_url = (f"https://127.0.0.1:{port}" for port in free_ports(2))
+        self.client_url, self.peer_url = new_url(), new_url()
         self.etcd = Etcd(self.client_url, pki)
         self.children: list[subprocess.Popen[bytes]] = []
         self.restore = Restore(
