@@ -204,7 +204,11 @@ class WorldPaths:
 
 def _entries(directory: Path) -> list[Path]:
     """Return the sorted entries of the directory, or an empty list if it does not exist."""
-    return sorted(directory.iterdir()) if directory.is_dir() else []
+    try:
+        return sorted(directory.iterdir()) if directory.is_dir() else []
+    except FileNotFoundError:
+        # A clean-up has just removed the directory.
+        return []
 
 
 def take_lock(path: Path, within_s: float = 0.0) -> int | None:
@@ -221,6 +225,12 @@ def take_lock(path: Path, within_s: float = 0.0) -> int | None:
             descriptor = os.open(path, os.O_RDWR | os.O_CREAT | os.O_CLOEXEC, 0o600)
         except FileNotFoundError:
             # A clean-up has just removed the directory.
+            continue
+        except FileExistsError as error:
+            # `mkdir` also raises this if the directory is removed right after it was found.
+            found = Path(error.filename)
+            if found.is_file() or found.is_symlink():
+                raise
             continue
         except PermissionError as error:
             raise WorldError(f"Only root may use {path.parent}. Run this with sudo.") from error

@@ -15,6 +15,7 @@ import os
 import signal
 import time
 from collections.abc import Iterator
+from contextlib import suppress
 from dataclasses import dataclass
 from pathlib import Path
 
@@ -95,11 +96,22 @@ class Cgroup:
         for tree in self.trees:
             yield tree, tree.mount / self.name
 
-    def create(self) -> None:
+    def create(self, within_s: float = 5.0) -> None:
         """Create the group and its parents in every tree. They may already exist.
 
-        In version 2, each parent also passes its controllers on, so that the group can use them.
+        Retry for a while, because a clean-up can remove `TOP` as long as it is empty.
         """
+        deadline = time.monotonic() + within_s
+        while True:
+            try:
+                return self._make_directories()
+            except OSError as error:
+                is_removed = error.errno in (errno.ENOENT, errno.EEXIST, errno.ENODEV)
+                if not is_removed or time.monotonic() > deadline:
+                    raise
+
+    def _make_directories(self) -> None:
+        """In version 2, each parent passes its controllers on, so that the group can use them."""
         for tree, directory in self._directories():
             relative_path = directory.relative_to(tree.mount)
             for parent in reversed(relative_path.parents):
@@ -243,7 +255,7 @@ def groups_of_worlds() -> frozenset[str]:
     tops = [tree.mount / TOP for tree in hierarchies()]
     entries: list[Path] = []
     for top in tops:
-        if top.is_dir():
+        with suppress(FileNotFoundError):
             entries.extend(top.iterdir())
     return frozenset(entry.name for entry in entries if entry.is_dir())
 

@@ -38,11 +38,7 @@ def remove_dead_world(world: WorldPaths) -> bool:
     """Remove the directory and the control groups of a world. Return False if the world runs."""
     if not world.directory.is_dir():
         return True
-    try:
-        lock = take_lock(world.lock)
-    except FileNotFoundError:
-        # Another process has just removed the world.
-        return True
+    lock = take_lock(world.lock)
     if lock is None:
         return False
     try:
