@@ -222,8 +222,8 @@ def test_a_function_that_triggers_itself_through_a_queue_is_stopped_unless_allow
     send(aws, url, {})
     eventually(lambda: "round was not run" in caplog.text)
     assert len(aws.ledger("round", "run")) == MOST_RUNS
-    # The message stays in flight and will be retried.
-    assert left(aws, url) == (0, 1)
+    # The message stays in flight and will be retried. The last run may not have ended yet.
+    eventually(lambda: left(aws, url) == (0, 1))
 
     functions.put_function_recursion_config(FunctionName="round", RecursiveLoop="Allow")
     send(aws, url, {})
