@@ -11,7 +11,8 @@ import sys
 
 import pytest
 
-from lab.paths import WorldPaths
+from lab.paths import CHECKOUT, WorldPaths
+from lab.worlds.leftovers import keep_logs
 
 WORLD = "commands"
 REGROW = (sys.executable, "-m", "regrow")
@@ -32,9 +33,11 @@ def answer(*arguments, **options):
 
 
 @pytest.fixture
-def file():
+def file(request):
     subprocess.run([*REGROW, "local", "up", "--world", WORLD], check=True)
     yield WorldPaths.of(WORLD).directory / f"{WORLD}.toml"
+    if request.session.testsfailed:
+        keep_logs(WorldPaths.of(WORLD), CHECKOUT)
     subprocess.run([*REGROW, "local", "down", "--world", WORLD], check=True)
 
 
