@@ -109,6 +109,7 @@ def read_snapshot(answer: Answer) -> Snapshot:
         revision=_number(answer, "revision", least=1),
         versions=versions,
         authorities=read_authorities(answer) if versions else (),
+        incomplete=_reason(answer, "incomplete"),
     )
 
 

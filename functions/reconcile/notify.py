@@ -97,6 +97,15 @@ def notify_if_lasting(
     return False
 
 
+def forget_problem(ports: Ports, key: str) -> None:
+    """Let `notify_if_lasting` count the next problem with this alert key as a new one."""
+    try:
+        ports.store.clear_flag(f"seen#{key}")
+        ports.store.clear_flag(key)
+    except (RetryableError, ConfigurationError) as error:
+        ports.log.info("record_failed", subject=key, reason=str(error))
+
+
 def notify(ports: Ports, message: AlertMessage, *, now: datetime) -> bool:
     """Send the alert like `notify_or_raise`. If that fails, store it for the next sweep.
 

@@ -116,6 +116,8 @@ class Disks:
     schedule: tuple[timedelta, datetime] | None = None
     frequent: list[StoredSnapshot] = field(default_factory=list)
     timer_error: str = ""
+    # False while a machine cannot read what the description of its snapshot needs.
+    describes: bool = True
     # Two items of the table.
     stored_membership: Membership | None = None
     restore_to_stop: int | None = None
@@ -241,7 +243,7 @@ class Disks:
     def save_snapshot(self, world: World, on: InstanceId, key: str) -> None:
         disk = self.disk(world, on)
         data = disk.data or Data(self.cluster, revision_at(world.now), world.now)
-        versions = None if disk.is_old else disk.versions
+        versions = disk.versions if self.describes and not disk.is_old else None
         self.bucket[key] = SavedSnapshot(data, dict(world.nodes), versions, at=world.now)
         self.bucket[key].tokens = frozenset(self.tokens)
         self.bucket[key].uploaded_for = self.uploaded_for

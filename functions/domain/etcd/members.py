@@ -158,8 +158,9 @@ class Versions:
 class Snapshot:
     """A verified snapshot of etcd. It is stored in the bucket under this key.
 
-    `versions` is set only if kubeadm's configuration is stored beside it. `authorities` are the
-    sorted fingerprints of the key pairs that a new machine needs with it.
+    `versions` is set only if kubeadm's configuration is stored beside it. Otherwise `incomplete`
+    has the machine's error. `authorities` are the sorted fingerprints of the key pairs that a new
+    machine needs with it.
     """
 
     key: str
@@ -169,6 +170,7 @@ class Snapshot:
     versions: Versions | None = None
     authorities: tuple[str, ...] = ()
     authorities_saved: bool = False
+    incomplete: str = ""
 
 
 @dataclass(frozen=True)

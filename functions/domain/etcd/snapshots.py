@@ -146,10 +146,8 @@ def is_worth_recording(snapshot: Snapshot, last: StoredSnapshot | None) -> bool:
 
 
 def awaits_authorities(newest: StoredSnapshot | Unknown | None) -> bool:
-    """Return whether a new machine could restore the snapshot, once the authorities are saved."""
-    if not isinstance(newest, StoredSnapshot):
-        return False
-    return newest.versions is not None and not newest.authorities_saved
+    """Return whether the authorities are not saved. They never are without a description."""
+    return isinstance(newest, StoredSnapshot) and not newest.authorities_saved
 
 
 def with_saved_authorities(snapshot: Snapshot, last: StoredSnapshot | None) -> Snapshot:

@@ -30,7 +30,7 @@ from functions.domain.objects.join_records import Admission
 from functions.domain.objects.requests import ALL_CONTROL_PLANES, ReconcileRequest
 from functions.domain.objects.resources import InstanceId
 from functions.errors import ConfigurationError, PermanentError, RefusedError, RetryableError
-from functions.reconcile.notify import notify, notify_if_lasting
+from functions.reconcile.notify import forget_problem, notify, notify_if_lasting
 from functions.reconcile.plan import (
     LATER,
     SOON,
@@ -292,12 +292,14 @@ def _back_up_authorities(
 ) -> None:
     """This runs with each snapshot, so that a deleted parameter is stored again."""
     machine = running.instance
-    problem = f"{machine} has not saved kubeadm's configuration with it. Its image may be too old"
+    why = snapshot.incomplete or "its image is too old"
+    problem = f"{machine} has not saved kubeadm's configuration with it: {why}"
     if snapshot.versions:
         key = settings.authorities_key
         saved = read_or_unknown(lambda: ports.commands.back_up_authorities(machine, kms_key=key))
         if saved == snapshot.authorities:
             ports.store.save_snapshot(replace(snapshot, authorities_saved=True), at=running.at)
+            forget_problem(ports, restore_texts.AUTHORITIES_NOT_SAVED)
             return
         why = saved.reason if isinstance(saved, Unknown) else "they have changed meanwhile"
         problem = f"{machine} could not save the certificate authorities: {why}"
@@ -306,9 +308,6 @@ def _back_up_authorities(
         return
     every = settings.snapshot_every
     message = restore_texts.authorities_not_saved(problem, every)
-    if not snapshot.versions:
-        notify(ports, message, now=at)
-        return
     lasting = _AUTHORITIES_TRIED_FOR
     notify_if_lasting(ports, message, now=at, lasting=lasting, recurs_within=2 * every)
     again = ReconcileRequest(ALL_CONTROL_PLANES, "the certificate authorities are not saved")

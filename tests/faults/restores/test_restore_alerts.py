@@ -177,6 +177,43 @@ def test_authorities_that_cannot_be_saved_cause_an_alert_and_the_snapshot_counts
     assert in_status(world) == set()
 
 
+@pytest.mark.parametrize(
+    ("failed_for", "worked_for"),
+    [(0, 0), (0, 55), (1, 55), (15, 110)],
+    ids=["the first", "a later one", "after a short failure", "after an alert"],
+)
+def test_a_snapshot_without_a_description_is_soon_taken_again_without_an_alert(
+    failed_for, worked_for
+) -> None:
+    world = a_plane()
+    world.lasting_snapshot = None
+    for describes, minutes in ((False, failed_for), (True, worked_for)):
+        world.disks.describes = describes
+        if minutes:
+            run(world, minutes)
+    world.alerts.clear()
+    world.disks.describes, earlier = False, set(world.snapshots)
+    while set(world.snapshots) == earlier:
+        run(world, 0.5)
+    world.disks.describes = True
+    run(world, 5)
+    assert world.snapshot_details[world.snapshots[-1][1]].authorities_saved
+    assert (world.alerts, in_status(world)) == ([], set())
+
+
+def test_snapshots_that_stay_without_a_description_cause_an_alert_and_no_more_attempts() -> None:
+    world = a_plane()
+    world.lasting_snapshot, world.disks.describes = None, False
+    run(world, 9)
+    assert world.alerts == []
+    run(world, 5)
+    (text,) = sent(world, "authorities-not-saved")
+    assert "kubeadm's configuration with it: etcdctl did not answer in time" in text
+    taken = set(world.snapshots)
+    run(world, 30)
+    assert set(world.snapshots) == taken
+
+
 def test_replacements_that_die_while_they_wait_are_replaced_so_that_the_restore_finds_one() -> None:
     world = after_losing(FIRST, SECOND, THIRD)
     run(world, 0.1)

@@ -422,6 +422,13 @@ def test_a_snapshot_is_started_and_returned_with_its_verified_size_and_hash() ->
     }
 
 
+def test_a_snapshot_without_a_description_has_the_machines_error() -> None:
+    answer = SNAPSHOT | {"incomplete": "kubectl: connection refused"}
+    with machine_answering(ended(answer)) as (edge, _, _):
+        taken = edge.snapshot(BEGUN, wait=True)
+    assert (taken.versions, taken.incomplete) == (None, "kubectl: connection refused")
+
+
 @pytest.mark.parametrize(("wait", "seconds"), [(True, 8), (False, 0)])
 def test_a_running_snapshot_has_no_result_yet_and_is_awaited_only_for_a_few_seconds(
     wait: bool, seconds: int

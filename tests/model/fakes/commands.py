@@ -241,7 +241,9 @@ class FakeCommands(FakeService):
             saved = world.disks.bucket[key]
             versions = Versions(**saved.versions) if saved.versions else None
             authorities = AUTHORITIES if versions else ()
-            return Snapshot(key, 1, "1", saved.data.revision, versions, authorities)
+            error = "" if versions or world.disks.describes else "etcdctl did not answer in time"
+            revision = saved.data.revision
+            return Snapshot(key, 1, "1", revision, versions, authorities, incomplete=error)
 
     def upload_certificates(self, on: InstanceId, *, for_instance: InstanceId) -> datetime:
         with self._run("upload_certificates", on) as world:
