@@ -8,7 +8,6 @@ import os
 import socket
 import subprocess
 import time
-from contextlib import ExitStack
 from dataclasses import dataclass, fields
 from pathlib import Path
 
@@ -18,15 +17,20 @@ from lab.network.plan import LOOPBACK
 from lab.paths import WorldError
 
 UP_WITHIN_S = 300.0
+_GIVEN_PORTS: set[int] = set()
 
 
 def free_ports(count: int) -> list[int]:
-    """Return free ports. All stay bound until the last is found, so that they are distinct."""
-    with ExitStack() as held:
-        sockets = [held.enter_context(socket.socket()) for _ in range(count)]
-        for one in sockets:
-            one.bind((LOOPBACK, 0))
-        return [int(one.getsockname()[1]) for one in sockets]
+    """Return free ports, and none twice. The kernel counts a stopped server's port as free."""
+    ports: list[int] = []
+    while len(ports) < count:
+        with socket.socket() as probe:
+            probe.bind((LOOPBACK, 0))
+            port = probe.getsockname()[1]
+        if port not in _GIVEN_PORTS:
+            _GIVEN_PORTS.add(port)
+            ports.append(port)
+    return ports
 
 
 @dataclass(frozen=True)

@@ -33,14 +33,10 @@ UP_WITHIN_S = 300.0
 RESTORES = commands(CHECKOUT / "docs/runbooks/etcd.md", "etcdutl snapshot")
 RESTORES = [command for command in RESTORES if " restore " in command]
 """The run-book's own commands: for a control plane that is left, and for new ones."""
-_GIVEN_PORTS: set[int] = set()
 
 
 def new_url() -> str:
-    """Return a URL whose port no member has had. The kernel counts a stopped one's port as free."""
-    while (port := free_ports(1)[0]) in _GIVEN_PORTS:
-        pass
-    _GIVEN_PORTS.add(port)
+    (port,) = free_ports(1)
     return f"https://{HOST}:{port}"
 
 
