@@ -17,7 +17,7 @@ from pathlib import Path
 
 from regrow import PROJECT
 
-RELEASE = "0.4.0"
+RELEASE = "0.5.0"
 VERSION_VARIABLE = "REGROW_VERSION"
 """The functions' variable with the version that was deployed."""
 DOWNGRADE_VARIABLE = "REGROW_ALLOW_DOWNGRADE"
