@@ -66,12 +66,12 @@ def upgrade_protected(cluster: OwnCluster) -> None:
 
 
 def upgrade_with_opentofu(drill: ExistingDrill) -> None:
-    cluster, released = drill.cluster, _as_released(drill)
+    released = _as_released(drill)
     with terraform_user(drill) as user:
         released.regrow("install", "--write", str(user.written))
-        user.apply("observe.yaml", "read-workloads.yaml", heal=False)
+        user.apply("observe.yaml", heal=False)
         released.regrow("install", "--renew")
-        user.apply("heal.yaml", heal=True)
+        user.apply("heal.yaml", "mark-pods.yaml", heal=True)
         drill.check("the workload runs", drill.pods_ready)
         _expect_healthy(released, "before the upgrade")
 
@@ -79,9 +79,6 @@ def upgrade_with_opentofu(drill: ExistingDrill) -> None:
         user.apply("observe.yaml", "heal.yaml", "mark-pods.yaml", heal=True)
         user.tofu.apply()
         drill.regrow("install", "--renew")
-        retired = user.written / "read-workloads.yaml"
-        cluster.kubectl("delete", "-f", str(retired))
-        retired.unlink()
         _expect_upgraded(drill)
         lose_a_worker(drill)
         _expect_healthy(drill, "after the loss")
